@@ -86,9 +86,11 @@ impl Tracer {
     /// if the thread cannot write to stderr now, or if it owns the last span already.
     pub(super) fn begin_stderr_span(&mut self, thread: ThreadId) {
         let Thread { process, node, .. } = self.threads[thread];
-        let may_write = self.changeable_outputs(thread).stderr;
+        if !self.changeable_outputs(thread).stderr {
+            return;
+        }
         let StderrWriters { pipe: Some(pipe), spans } = &mut self.nodes[node].stderr else { return };
-        if !may_write || spans.last().is_some_and(|last| last.thread == thread) {
+        if spans.last().is_some_and(|last| last.thread == thread) {
             return;
         }
 

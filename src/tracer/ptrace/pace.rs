@@ -77,8 +77,9 @@ impl Tracer {
     /// Returns whether a thread's node has started up and has other threads, whose operations could overlap its own.
     fn is_concurrent(&self, thread: ThreadId) -> bool {
         let Thread { process, node, .. } = self.threads[thread];
-        let state = &self.nodes[node];
-        !state.is_starting && (state.processes.len() > 1 || self.processes[process].threads.len() > 1)
+        let node = &self.nodes[node];
+        let has_other_threads = node.processes.len() > 1 || self.processes[process].threads.len() > 1;
+        !node.is_starting && has_other_threads
     }
 
     /// Returns whether a thread's calls may be delayed.
@@ -95,15 +96,19 @@ impl Tracer {
         if !self.may_delay(thread, call) {
             return Ok(None);
         }
-        if let Some(decision) = self.trap_stdout(thread, call)? {
-            return Ok(Some(decision));
+        let filter_installation = self.trap_stdout(thread, call)?;
+        if filter_installation.is_some() {
+            return Ok(filter_installation);
         }
+        self.threads[thread].delay = self.sample_call_delay(thread, call);
+        Ok(None)
+    }
 
+    /// Samples a call's jitter and its delay for waking another thread, and returns the longer one, if there is any.
+    fn sample_call_delay(&mut self, thread: ThreadId, call: &Call) -> Option<Duration> {
         let jitter = self.pace.as_mut().and_then(CallPace::take_delay);
         let wake_delay = self.switches.sample_wake_delay(self.threads[thread].node, call, self.now);
-        // The longer delay applies. `None` is less than any delay.
-        self.threads[thread].delay = jitter.max(wake_delay);
-        Ok(None)
+        jitter.max(wake_delay)
     }
 
     /// Returns whether the call that a thread has entered is eligible for a delay.
@@ -113,7 +118,10 @@ impl Tracer {
             return false;
         }
         let is_paced_call = syscalls::find(call.number).is_some_and(|row| row.is_paced);
-        is_paced_call && (!self.is_logging(thread, call) || self.may_delay_logging(thread))
+        if !is_paced_call {
+            return false;
+        }
+        !self.is_logging(thread, call) || self.may_delay_logging(thread)
     }
 
     /// Returns whether a thread's logging takes time. It does only if another thread could run meanwhile.
@@ -138,13 +146,14 @@ impl Tracer {
     /// Begins the delay of a call that the kernel is going to skip, if nothing else needs a stop at the call's exit.
     /// Returns whether the thread is now held.
     pub(super) fn hold_skipped_call(&mut self, thread: ThreadId, resume: Resume) -> bool {
-        let Thread { at_exit, file_call, .. } = &self.threads[thread];
+        let Thread { at_exit, file_call, delay, .. } = &self.threads[thread];
         let is_skipped = matches!(resume, Resume::Return(_));
         let stops_at_exit = at_exit.is_some() || file_call.is_some() || self.log.is_some();
-        if !is_skipped || stops_at_exit {
+        if delay.is_none() || !is_skipped || stops_at_exit {
             return false;
         }
-        self.hold_for_delay(thread, resume).is_none()
+        self.hold_for_delay(thread, resume);
+        true
     }
 
     /// Holds a thread at the exit of its system call if the call has a delay. Otherwise returns `resume`.

@@ -15,6 +15,7 @@ use rustix::io::Errno;
 use super::Tracer;
 use super::file_calls::{FileCall, FollowUp};
 use super::host_changes::is_removed;
+use super::memory::Memory;
 use super::path_calls::{Effect, Link, OpenFlags, PathArgument, rename_flags};
 use super::process::{Decision, Thread, ThreadId};
 use super::procfs::Replacement;
@@ -35,6 +36,10 @@ pub(super) struct Given {
 }
 
 impl Given {
+    fn is_empty(&self) -> bool {
+        self.path.as_os_str().is_empty()
+    }
+
     /// Returns the absolute path, without `.` and `..`.
     fn normalized(&self) -> PathBuf {
         normalize(&self.folder.join(&self.path))
@@ -48,6 +53,15 @@ impl Given {
             None => Some(folder_fd),
         }
     }
+}
+
+/// The forms of a path before its symbolic links are resolved.
+struct UnresolvedPath<'a> {
+    given: &'a Given,
+    /// The absolute path, without `.` and `..`.
+    normalized: PathBuf,
+    /// The path that the kernel gets instead of `given`, if any.
+    redirect: Option<PathBuf>,
 }
 
 /// How a call uses one of its paths.
@@ -136,6 +150,20 @@ struct Lookups {
     temporary_file: Option<PathBuf>,
 }
 
+impl Lookups {
+    fn with_capacity(path_count: usize) -> Self {
+        Self { paths: Vec::with_capacity(path_count), replaced: Vec::new(), temporary_file: None }
+    }
+
+    /// Adds the path of an argument, and a replacement for the argument if the path is redirected.
+    fn add(&mut self, argument: PathArgument, resolved: Resolved) {
+        if let Some(real) = &resolved.redirect {
+            self.replaced.push(ReplacedArgument { index: argument.index, bytes: with_nul(real) });
+        }
+        self.paths.push(resolved);
+    }
+}
+
 impl Tracer {
     /// Handles a system call that takes the paths `arguments`.
     pub(super) fn path_call(
@@ -149,35 +177,45 @@ impl Tracer {
         let open_flags = self.open_flags(thread, call, effect)?;
         let path_call = PathCall { thread, call, arguments, effect, open_flags };
 
-        let mut lookups =
-            Lookups { paths: Vec::with_capacity(arguments.len()), replaced: Vec::new(), temporary_file: None };
+        let mut lookups = Lookups::with_capacity(arguments.len());
         for &argument in arguments {
             let Some(given) = self.given_path(thread, call, argument)? else { return Ok(Decision::Pass) };
+            // The kernel only stores the target of a new symbolic link, and does not look it up.
             if argument.link == Link::Target {
                 lookups.replaced.extend(self.redirect_link_target(node, argument, &given));
-            } else if let Some(decision) = self.look_up_argument(&path_call, argument, &given, &mut lookups)? {
+                continue;
+            }
+            let early_decision = self.look_up_argument(&path_call, argument, &given, &mut lookups)?;
+            if let Some(decision) = early_decision {
                 return Ok(decision);
             }
         }
-        let Lookups { paths, replaced, temporary_file } = lookups;
+        self.run_path_call(&path_call, lookups)
+    }
 
+    /// Runs a call whose paths have all been looked up, and arranges the work at its exit.
+    fn run_path_call(&mut self, path_call: &PathCall<'_>, lookups: Lookups) -> io::Result<Decision> {
+        let PathCall { thread, call, effect, open_flags, .. } = *path_call;
+        let Lookups { paths, replaced, temporary_file } = lookups;
         let touches = self.touches_of(thread, call, effect, open_flags, &paths)?;
-        let follow_up = match temporary_file {
-            Some(file) => Some(FollowUp::Remove(file)),
-            None => match self.prepare_effect(node, call, effect, open_flags, &paths) {
-                Ok(follow_up) => follow_up,
-                Err(error) => return Ok(Decision::failure(error)),
-            },
+        let prepared = match temporary_file {
+            Some(file) => Ok(Some(FollowUp::Remove(file))),
+            None => self.prepare_effect(path_call, &paths),
+        };
+        let follow_up = match prepared {
+            Ok(follow_up) => follow_up,
+            Err(error) => return Ok(Decision::failure(error)),
         };
 
         // The tracer itself carries out a rename or a link between the run's files and the host's.
-        let decision = if let Some(decision) = self.cross_call(thread, call, effect, &paths) {
+        let emulated = self.cross_call(thread, call, effect, &paths);
+        let decision = if let Some(decision) = emulated {
             self.follow_up(thread, follow_up);
             decision
         } else {
             self.run_file_call(thread, call, &replaced, call.arguments, follow_up)?
         };
-        // This comes last, because setting the follow-up would discard the touches.
+        // The touches come last, because setting the follow-up would discard them.
         self.touch_on_success(thread, touches);
         Ok(decision)
     }
@@ -201,40 +239,42 @@ impl Tracer {
         lookups: &mut Lookups,
     ) -> io::Result<Option<Decision>> {
         let PathCall { thread, call, effect, .. } = *path_call;
-        let is_empty = given.path.as_os_str().is_empty();
         // The kernel refuses to rename a path that does not end in a name.
         if effect == Effect::Renames && !has_name(&given.path) {
-            let error = if is_empty { Errno::NOENT } else { Errno::BUSY };
+            let error = if given.is_empty() { Errno::NOENT } else { Errno::BUSY };
             return Ok(Some(Decision::failure(error)));
         }
 
-        // An empty path stands for a file that is already open, so it is neither simulated nor redirected.
-        let path = given.normalized();
-        let replacement = if is_empty { None } else { self.replace_system_path(thread, &path, effect) };
-        let redirect = match replacement {
+        let normalized = given.normalized();
+        let redirect = match self.replace_path(path_call, given, &normalized) {
             Some(Replacement::Missing) => return Ok(Some(Decision::failure(Errno::NOENT))),
             Some(Replacement::Link(target)) => return self.return_link(thread, call, argument, &target).map(Some),
             Some(Replacement::Path(real)) => Some(real),
             Some(Replacement::Contents(text)) => Some(self.write_temporary_file(&text, lookups)?),
-            None => {
-                let redirect = self.redirect(self.threads[thread].node, &given.path, &path);
-                if is_empty { None } else { redirect }
-            }
+            None => None,
         };
+        let resolved = self.resolve_argument(path_call, argument, UnresolvedPath { given, normalized, redirect });
 
-        let resolved = self.resolve_argument(path_call, argument, given, path, redirect);
         // If there is an earlier path, this one is the new name of a link or a rename.
         if let Some(source) = lookups.paths.first()
             && let Some(error) = self.relink_error(thread, source, given, &resolved)
         {
             return Ok(Some(Decision::failure(error)));
         }
-
-        if let Some(real) = &resolved.redirect {
-            lookups.replaced.push(ReplacedArgument { index: argument.index, bytes: with_nul(real) });
-        }
-        lookups.paths.push(resolved);
+        lookups.add(argument, resolved);
         Ok(None)
+    }
+
+    /// Returns the substitute for a path that is simulated or redirected. An empty path has none, because it stands for
+    /// a file that is already open.
+    fn replace_path(&mut self, path_call: &PathCall<'_>, given: &Given, normalized: &Path) -> Option<Replacement> {
+        let PathCall { thread, effect, .. } = *path_call;
+        let simulated = if given.is_empty() { None } else { self.replace_system_path(thread, normalized, effect) };
+        if simulated.is_some() {
+            return simulated;
+        }
+        let real = self.redirect(self.threads[thread].node, &given.path, normalized)?;
+        if given.is_empty() { None } else { Some(Replacement::Path(real)) }
     }
 
     /// Writes the contents of a simulated file to a temporary one, and returns the path by which the program opens it.
@@ -251,17 +291,16 @@ impl Tracer {
         &mut self,
         path_call: &PathCall<'_>,
         argument: PathArgument,
-        given: &Given,
-        path: PathBuf,
-        redirect: Option<PathBuf>,
+        path: UnresolvedPath<'_>,
     ) -> Resolved {
         let PathCall { thread, call, effect, open_flags, .. } = *path_call;
         let Thread { process, node, .. } = self.threads[thread];
+        let given = path.given;
         let usage = path_call.usage(argument);
         let creates = open_flags & libc::O_CREAT != 0 || usage.need == Some(Need::Name);
-        self.record_lookup(node, given, &path, creates);
+        self.record_lookup(node, given, &path.normalized, creates);
 
-        let mut resolved = self.resolve_path(thread, given, path, redirect, usage);
+        let mut resolved = self.resolve_path(thread, path, usage);
         // A rename concerns names, and never the file behind a descriptor.
         if effect != Effect::Renames && is_removed(&resolved.path) {
             let fd = given.fd_of_removed_file(argument.folder_fd(call));
@@ -272,7 +311,13 @@ impl Tracer {
 
     /// Returns the error of a call that links a removed file to a new name. The kernel would allow that call while the
     /// tracer keeps a link to undo the removal.
-    fn relink_error(&self, thread: ThreadId, source: &Resolved, given: &Given, target: &Resolved) -> Option<Errno> {
+    fn relink_error(
+        &self,
+        thread: ThreadId,
+        source: &Resolved,
+        given_target: &Given,
+        target: &Resolved,
+    ) -> Option<Errno> {
         let status = source.unnamed.as_ref()?.metadata().ok()?;
         let is_kept_only_by_tracer = self.corrected_link_count(&status) == Some(0);
         // If the new name exists, the kernel refuses the call anyway.
@@ -281,11 +326,16 @@ impl Tracer {
         }
 
         // Looking up the new name as the program would gives the right error, which is usually `ENOENT`.
+        let passed_path = target.redirect.as_ref().unwrap_or(&given_target.path);
+        self.lookup_error(thread, &given_target.folder.join(passed_path))
+    }
+
+    /// Returns the error of looking up an absolute path from a thread's root folder, or `None` if the file exists.
+    fn lookup_error(&self, thread: ThreadId, path: &Path) -> Option<Errno> {
         let pid = self.processes[self.threads[thread].process].pid;
-        let passed_path = target.redirect.as_ref().unwrap_or(&given.path);
-        let mut new_name = OsString::from(format!("/proc/{pid}/root"));
-        new_name.push(given.folder.join(passed_path));
-        rustix::fs::lstat(new_name).err()
+        let mut below_root = OsString::from(format!("/proc/{pid}/root"));
+        below_root.push(path);
+        rustix::fs::lstat(below_root).err()
     }
 
     /// Returns the path to pass to the kernel in place of `given`, or `None` if it is not redirected. `normal` is the
@@ -304,64 +354,64 @@ impl Tracer {
 
     /// Returns the flags with which a call opens a file, or 0 if it opens none.
     fn open_flags(&self, thread: ThreadId, call: &Call, effect: Effect) -> io::Result<i32> {
-        let Effect::Opens(flags) = effect else { return Ok(0) };
-        let flags = match flags {
+        let Effect::Opens(location) = effect else { return Ok(0) };
+        let flags = match location {
             OpenFlags::Argument(index) => call.arguments[index] as i32,
             OpenFlags::Pointer(index) => {
                 self.processes[self.threads[thread].process].memory.read_u64(call.arguments[index])? as i32
             }
             OpenFlags::Implied => libc::O_WRONLY | libc::O_CREAT | libc::O_TRUNC,
         };
-        // With `O_PATH`, the kernel neither creates nor truncates the file.
+        // With `O_PATH`, the kernel neither creates nor truncates the file, so only `O_NOFOLLOW` matters.
         Ok(if flags & libc::O_PATH == 0 { flags } else { flags & libc::O_NOFOLLOW })
     }
 
     /// Reads a path argument. Returns `None` if the kernel will reject the argument.
     fn given_path(&self, thread: ThreadId, call: &Call, argument: PathArgument) -> io::Result<Option<Given>> {
-        let PathArgument { index, link, .. } = argument;
-        let path = match call.arguments[index] {
-            address if address == 0 || link == Link::NoPath => PathBuf::new(),
-            address => self.processes[self.threads[thread].process].memory.read_path(address)?,
-        };
-        if link == Link::Target {
+        let memory = &self.processes[self.threads[thread].process].memory;
+        let address = call.arguments[argument.index];
+        let has_path = address != 0 && argument.link != Link::NoPath;
+        let path = if has_path { memory.read_path(address)? } else { PathBuf::new() };
+        // The target of a new symbolic link is not looked up, so its folder does not matter.
+        if argument.link == Link::Target {
             return Ok(Some(Given { folder: "/".into(), path }));
         }
         Ok(self.given_in(thread, argument.folder_fd(call), path))
     }
 
-    /// Completes a path that is relative to the file descriptor `folder`, unless it is absolute.
-    fn given_in(&self, thread: ThreadId, folder: i32, path: PathBuf) -> Option<Given> {
+    /// Completes a path that is relative to the file descriptor `folder_fd`, unless it is absolute.
+    fn given_in(&self, thread: ThreadId, folder_fd: i32, path: PathBuf) -> Option<Given> {
         let process = &self.processes[self.threads[thread].process];
-        let folder = if path.is_absolute() { "/".into() } else { process.path_of(folder)? };
+        let folder = if path.is_absolute() { "/".into() } else { process.path_of(folder_fd)? };
         Some(Given { folder: self.with_virtual_ids(process.node, folder), path })
     }
 
     /// Finds the file that a path leads to. If the call changes that file, also prepares the sandbox for the change.
-    ///
-    /// `path` is the normalized form of `given`. `redirect` is the path that the kernel gets instead of `given`, if
-    /// any.
-    fn resolve_path(
-        &mut self,
-        thread: ThreadId,
-        given: &Given,
-        path: PathBuf,
-        redirect: Option<PathBuf>,
-        usage: Usage,
-    ) -> Resolved {
-        let Thread { process, node, .. } = self.threads[thread];
+    fn resolve_path(&mut self, thread: ThreadId, path: UnresolvedPath<'_>, usage: Usage) -> Resolved {
         let must_resolve_links = usage.need.is_some() || usage.describes || self.sandbox.has_exposed();
-        if !must_resolve_links {
-            let private = self.sandbox.private(node, &path);
-            return Resolved { path, private, is_inherited: false, unnamed: None, redirect };
+        if must_resolve_links {
+            return self.resolve_through_links(thread, path, usage);
         }
+        let private = self.sandbox.private(self.threads[thread].node, &path.normalized);
+        Resolved { path: path.normalized, private, is_inherited: false, unnamed: None, redirect: path.redirect }
+    }
 
+    /// Follows the symbolic links in a path. If the call changes the file, also prepares the sandbox for the change.
+    fn resolve_through_links(&mut self, thread: ThreadId, path: UnresolvedPath<'_>, usage: Usage) -> Resolved {
+        let UnresolvedPath { given, redirect, .. } = path;
+        let Thread { process, node, .. } = self.threads[thread];
         let pid = self.processes[process].pid;
         let passed_path = redirect.as_ref().unwrap_or(&given.path);
         let target = self.sandbox.resolve(node, pid, &given.folder, passed_path, usage.final_link(&given.path));
-        let is_inherited = match (self.sandbox.private_of_resolved(node, &target), usage.need) {
-            (Some(private), Some(need)) => self.make_changeable(node, &target, &private, need),
-            _ => false,
-        };
+
+        let mut is_inherited = false;
+        if let Some(private) = self.sandbox.private_of_resolved(node, &target)
+            && let Some(need) = usage.need
+        {
+            // Check first, because `make_changeable` may copy the file into the run.
+            is_inherited = self.sandbox.is_inherited_file(&private);
+            self.make_changeable(node, &target, &private, need);
+        }
 
         // `make_changeable` may have routed the path to the host's `/tmp`, so check again whether it is private.
         let detour = self.detour_for_given(given, &target);
@@ -369,16 +419,12 @@ impl Tracer {
         Resolved { path: target, private, is_inherited, unnamed: None, redirect: redirect.or(detour) }
     }
 
-    /// Prepares the private file `target` for a change, and warns if that fails. Returns whether it is a regular file
-    /// that the run has inherited from the host and had not changed yet.
-    fn make_changeable(&mut self, node: usize, target: &Path, private: &Path, need: Need) -> bool {
-        // This comes first, because `allow_change` may copy the file into the run.
-        let is_inherited = !self.sandbox.is_written(private) && self.sandbox.for_tracer(private).is_file();
+    /// Prepares the private file `target` for a change. Warns if that fails, which only the rename of a folder can.
+    fn make_changeable(&mut self, node: usize, target: &Path, private: &Path, need: Need) {
         if let Err(error) = self.sandbox.allow_change(private, need) {
             let refusal = format!("could not rename the folder {}: {error}", target.display());
             self.nondeterminism.refused(&self.names[node], &refusal);
         }
-        is_inherited
     }
 
     /// Returns the path with which the kernel arrives at `target`, if `given` does not lead there.
@@ -422,6 +468,7 @@ impl Tracer {
     /// Returns the path under which a node knows the folder `real`, if that folder is redirected and still exists.
     fn visible_working_folder(&self, node: usize, real: &Path) -> Option<PathBuf> {
         if self.sandbox.has_namespaces() {
+            // With an overlay, only the exposed folders of the host's `/tmp` are redirected.
             return Sandbox::visible_if_exposed(real).filter(|visible| exists(visible));
         }
         let private = self.sandbox.private(node, real)?;
@@ -434,33 +481,40 @@ impl Tracer {
         thread: ThreadId,
         call: &Call,
         replaced: &[ReplacedArgument],
-        mut arguments: [u64; 6],
+        arguments: [u64; 6],
         follow_up: Option<FollowUp>,
     ) -> io::Result<Decision> {
-        let Thread { process, tid, .. } = self.threads[thread];
-        let process = &self.processes[process];
         if replaced.iter().any(|argument| argument.bytes.len() > SLOT_BYTES) {
             return Ok(Decision::failure(Errno::NAMETOOLONG));
         }
+        let Thread { process, tid, .. } = self.threads[thread];
+        let process = &self.processes[process];
+        let scratch = match process.clock_table.scratch() {
+            Some(scratch) if !replaced.is_empty() => scratch,
+            // Without replacements, or without memory to hold them, the call runs unchanged.
+            _ => return Ok(self.follow_up(thread, follow_up)),
+        };
 
-        // Each replacement gets a slot in the process's scratch memory.
-        let mut original = None;
-        if !replaced.is_empty()
-            && let Some(scratch) = process.clock_table.scratch()
-        {
-            for (slot, argument) in (scratch..).step_by(SLOT_BYTES).zip(replaced) {
-                process.memory.write(slot, &argument.bytes)?;
-                arguments[argument.index] = slot;
-            }
-            call.replace(tid, call.number, arguments)?;
-            original = Some(call.arguments);
-        }
-
-        let has_work_at_exit = original.is_some() || follow_up.is_some();
+        let arguments = write_replacements(&process.memory, scratch, replaced, arguments)?;
+        call.replace(tid, call.number, arguments)?;
         self.threads[thread].file_call =
-            if has_work_at_exit { Some(FileCall { original, follow_up, touches: Vec::new() }) } else { None };
+            Some(FileCall { original: Some(call.arguments), follow_up, touches: Vec::new() });
         Ok(Decision::Pass)
     }
+}
+
+/// Writes each replacement to a slot of the memory at `scratch`, and returns `arguments` with pointers to those slots.
+fn write_replacements(
+    memory: &Memory,
+    scratch: u64,
+    replaced: &[ReplacedArgument],
+    mut arguments: [u64; 6],
+) -> io::Result<[u64; 6]> {
+    for (slot, argument) in (scratch..).step_by(SLOT_BYTES).zip(replaced) {
+        memory.write(slot, &argument.bytes)?;
+        arguments[argument.index] = slot;
+    }
+    Ok(arguments)
 }
 
 /// Encodes a path as a C string.

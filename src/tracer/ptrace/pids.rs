@@ -57,6 +57,27 @@ impl IdKind {
     }
 }
 
+/// The argument in which a system call takes an ID.
+struct IdArgument {
+    index: usize,
+    kind: IdKind,
+}
+
+impl IdArgument {
+    /// Finds the ID in a call. The calls for priorities take the kind of the ID first, in an argument named `which`.
+    const fn of(call: &Call) -> Self {
+        let which = call.arguments[0] as u32;
+        match call.number {
+            libc::SYS_getpriority | libc::SYS_setpriority => Self { index: 1, kind: IdKind::from_which(which) },
+            // The `which` values of `ioprio_set` start at one, and those of `setpriority` at zero.
+            libc::SYS_ioprio_get | libc::SYS_ioprio_set => {
+                Self { index: 1, kind: IdKind::from_which(which.wrapping_sub(1)) }
+            }
+            _ => Self { index: 0, kind: IdKind::Thread },
+        }
+    }
+}
+
 const CLOCK_KIND_MASK: i32 = (1 << CLOCK_KIND_BITS) - 1;
 /// The kind of clock whose ID contains a file descriptor instead (`CLOCKFD`).
 const DEVICE_CLOCK: i32 = 3;
@@ -66,6 +87,11 @@ pub(super) fn owner_of_clock(clock: i32) -> Option<pid_t> {
     let owner = !clock >> CLOCK_KIND_BITS;
     let is_device = clock & CLOCK_KIND_MASK == DEVICE_CLOCK;
     if owner > 0 && !is_device { Some(owner) } else { None }
+}
+
+/// Replaces the owner in the ID of a CPU clock, which holds the owner's complement above the bits for the clock's kind.
+const fn clock_with_owner(clock: i32, owner: pid_t) -> i32 {
+    (!owner << CLOCK_KIND_BITS) | (clock & CLOCK_KIND_MASK)
 }
 
 impl Tracer {
@@ -91,16 +117,9 @@ impl Tracer {
     /// Handles the system calls that take the ID of one thread, process or process group.
     pub(super) fn on_call_with_id(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let node = self.threads[thread].node;
-        let which = call.arguments[0] as u32;
-        let (id_index, id_kind) = match call.number {
-            libc::SYS_getpriority | libc::SYS_setpriority => (1, IdKind::from_which(which)),
-            // The `which` values of `ioprio_set` start at one, and those of `setpriority` at zero.
-            libc::SYS_ioprio_get | libc::SYS_ioprio_set => (1, IdKind::from_which(which.wrapping_sub(1))),
-            _ => (0, IdKind::Thread),
-        };
-
-        let virtual_id = call.arguments[id_index] as pid_t;
-        let real_id = match id_kind {
+        let IdArgument { index, kind } = IdArgument::of(call);
+        let virtual_id = call.arguments[index] as pid_t;
+        let real_id = match kind {
             // Changing the priority for a whole user would affect processes outside this node.
             IdKind::User if matches!(call.number, libc::SYS_setpriority | libc::SYS_ioprio_set) => {
                 return Ok(Decision::failure(Errno::PERM));
@@ -112,7 +131,7 @@ impl Tracer {
             IdKind::Group => self.real_process_id(node, virtual_id),
         };
         let Some(real_id) = real_id else { return Ok(Decision::failure(Errno::SRCH)) };
-        Ok(Decision::pass_with_argument(id_index, real_id.cast_unsigned().into()))
+        Ok(Decision::pass_with_argument(index, real_id.cast_unsigned().into()))
     }
 
     /// Refuses a call on the CPU clock of a process or thread that the node does not have.
@@ -127,20 +146,22 @@ impl Tracer {
         let clock = call.arguments[0] as i32;
         let Some(owner) = owner_of_clock(clock) else { return Ok(Decision::Pass) };
         let Some(real_owner) = self.real_id(self.threads[thread].node, owner) else { return Ok(Decision::Pass) };
-        // The ID of a CPU clock holds the complement of its owner's ID, above the bits for its kind.
-        let real_clock = (!real_owner << CLOCK_KIND_BITS) | (clock & CLOCK_KIND_MASK);
+        let real_clock = clock_with_owner(clock, real_owner);
         Ok(Decision::pass_with_argument(0, i64::from(real_clock).cast_unsigned()))
     }
 
     /// Handles `getsockopt` of a real socket. The value of `SO_PEERCRED` starts with a PID.
     pub(super) fn real_option_call(&self, thread: ThreadId, call: &Call) -> Decision {
-        let [_, level, name, value, length, _] = call.arguments;
+        let [_, level, name, value_address, length_address, _] = call.arguments;
+        if level as i32 != libc::SOL_SOCKET || name as i32 != libc::SO_PEERCRED {
+            return Decision::Pass;
+        }
+
+        // A buffer that is too short or unreadable gets no PID that could be translated.
         let memory = &self.processes[self.threads[thread].process].memory;
-        let has_pid = (level as i32, name as i32) == (libc::SOL_SOCKET, libc::SO_PEERCRED)
-            && memory.read_u32(length).is_ok_and(|length| length as usize >= size_of::<pid_t>())
-            && memory.read_u32(value).is_ok();
-        if has_pid {
-            Decision::PassUntilExit(AtExit::TranslatePid(PidLocation::Memory(value)), None)
+        let has_room = memory.read_u32(length_address).is_ok_and(|length| length as usize >= size_of::<pid_t>());
+        if has_room && memory.read_u32(value_address).is_ok() {
+            Decision::PassUntilExit(AtExit::TranslatePid(PidLocation::Memory(value_address)), None)
         } else {
             Decision::Pass
         }
@@ -198,25 +219,27 @@ impl Tracer {
     }
 
     /// Translates the real PID that a call has returned or written to memory. Returns the call's new result.
-    pub(super) fn make_virtual(&self, thread: ThreadId, place: PidLocation, result: i64) -> io::Result<i64> {
+    pub(super) fn make_virtual(&self, thread: ThreadId, location: PidLocation, result: i64) -> io::Result<i64> {
         let Thread { process, node, .. } = self.threads[thread];
-        let address = match place {
-            PidLocation::Result => return Ok(self.virtual_id(node, result as pid_t).into()),
-            PidLocation::Memory(address) => address,
-        };
+        match location {
+            PidLocation::Result => Ok(self.virtual_id(node, result as pid_t).into()),
+            PidLocation::Memory(address) => {
+                let memory = &self.processes[process].memory;
+                let real_id = memory.read_u32(address)?.cast_signed();
+                memory.write(address, &self.virtual_id_in_run(node, real_id).to_ne_bytes())?;
+                Ok(result)
+            }
+        }
+    }
 
-        let memory = &self.processes[process].memory;
-        let real_id = memory.read_u32(address)?.cast_signed();
-        // A socket's peer or a lock's holder may have exited, or may belong to another node.
-        let virtual_id = if self.node_thread_by_tid(node, real_id).is_none()
-            && let Some(latest_owner) = self.processes.iter().rfind(|other| other.pid == real_id)
-        {
-            latest_owner.virtual_pid
-        } else {
-            self.virtual_id(node, real_id)
-        };
-        memory.write(address, &virtual_id.to_ne_bytes())?;
-        Ok(result)
+    /// Like `virtual_id`, but also finds a process that has exited or belongs to another node, as a socket's peer or a
+    /// lock's holder may. If the kernel has reused the PID, the latest process counts.
+    fn virtual_id_in_run(&self, node: usize, real_id: pid_t) -> pid_t {
+        let is_on_node = self.node_thread_by_tid(node, real_id).is_some();
+        if !is_on_node && let Some(latest) = self.processes.iter().rfind(|process| process.pid == real_id) {
+            return latest.virtual_pid;
+        }
+        self.virtual_id(node, real_id)
     }
 
     /// Handles the `fcntl` commands that involve a PID.
@@ -276,15 +299,12 @@ impl Tracer {
     pub(super) fn group_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { node, process: caller, .. } = self.threads[thread];
         if call.number == libc::SYS_setsid {
+            // The call returns the ID of the new session, which is the caller's PID.
             return Ok(Decision::PassUntilExit(AtExit::Started(self.processes[caller].virtual_pid), None));
         }
 
-        let [target_pid, new_group, ..] = call.arguments;
-        let is_about_caller = call.number == calls::SYS_getpgrp || target_pid as pid_t == 0;
-        let target =
-            if is_about_caller { Some(caller) } else { self.process_by_virtual_pid(node, target_pid as pid_t) };
-        let Some(target) = target else { return Ok(Decision::failure(Errno::SRCH)) };
-
+        let Some(target) = self.group_call_target(thread, call) else { return Ok(Decision::failure(Errno::SRCH)) };
+        let [_, new_group, ..] = call.arguments;
         let real_pid = rustix::process::Pid::from_raw(self.processes[target].pid);
         Ok(match call.number {
             // The kernel does not know the caller's virtual PID, so pass zero, which also means the caller.
@@ -295,6 +315,16 @@ impl Tracer {
             // The call is `getpgid` or `getpgrp`.
             _ => self.return_leader(node, rustix::process::getpgid(real_pid).ok()),
         })
+    }
+
+    /// Returns the process whose group or session a call concerns. `getpgrp` and a PID of zero both mean the caller.
+    fn group_call_target(&self, thread: ThreadId, call: &Call) -> Option<ProcessId> {
+        let Thread { node, process: caller, .. } = self.threads[thread];
+        let virtual_pid = call.arguments[0] as pid_t;
+        if call.number == calls::SYS_getpgrp || virtual_pid == 0 {
+            return Some(caller);
+        }
+        self.process_by_virtual_pid(node, virtual_pid)
     }
 
     /// Makes a call return the virtual PID of the leader of a group or session.

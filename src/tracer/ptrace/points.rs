@@ -43,9 +43,16 @@ pub(super) enum Kind {
 impl Kind {
     /// Classifies a function by its name. Map writes come before the runtime, to which they belong.
     fn classify(function: &Symbol<'_>) -> Self {
-        let kinds = [(&MAIN[..], Self::Main), (&MAP_WRITES, Self::MapWrite), (&RUNTIME, Self::Runtime)];
-        let found = kinds.iter().find(|(prefixes, _)| prefixes.iter().any(|prefix| function.starts_with(prefix)));
-        found.map_or(Self::Other, |(_, kind)| *kind)
+        let has_prefix = |prefixes: &[&str]| prefixes.iter().any(|prefix| function.starts_with(prefix));
+        if has_prefix(&MAIN) {
+            Self::Main
+        } else if has_prefix(&MAP_WRITES) {
+            Self::MapWrite
+        } else if has_prefix(&RUNTIME) {
+            Self::Runtime
+        } else {
+            Self::Other
+        }
     }
 }
 
@@ -58,6 +65,13 @@ struct FunctionSpan {
     start: u64,
     end: u64,
     kind: Kind,
+}
+
+impl FunctionSpan {
+    fn of(function: &Symbol<'_>) -> Self {
+        let start = function.offset;
+        Self { start, end: start.saturating_add(function.length), kind: Kind::classify(function) }
+    }
 }
 
 /// The points in an executable file, which all processes of a run share. Addresses are those of the file.
@@ -91,11 +105,7 @@ impl FilePoints {
         let functions = symbols
             .functions()
             .filter(|function| function.length > 0)
-            .map(|function| FunctionSpan {
-                start: function.offset,
-                end: function.offset.saturating_add(function.length),
-                kind: Kind::classify(&function),
-            })
+            .map(|function| FunctionSpan::of(&function))
             .collect();
 
         // A stripped Go program still has the runtime's own table of functions.

@@ -46,6 +46,26 @@ pub(super) enum Replacement {
     Link(PathBuf),
 }
 
+/// A file in the folder of a process or a thread whose real contents depend on the host.
+enum CorrectedFile {
+    Stat,
+    Status,
+    Statm,
+    Mountinfo,
+}
+
+impl CorrectedFile {
+    fn parse(components: &[&str]) -> Option<Self> {
+        match components {
+            ["stat"] => Some(Self::Stat),
+            ["status"] => Some(Self::Status),
+            ["statm"] => Some(Self::Statm),
+            ["mountinfo"] => Some(Self::Mountinfo),
+            _ => None,
+        }
+    }
+}
+
 /// A path within the folder of a process or a thread in `/proc`. The IDs are virtual.
 struct ProcessPath<'a> {
     pid: pid_t,
@@ -76,20 +96,25 @@ impl<'a> ProcessPath<'a> {
 impl Tracer {
     /// Returns the substitute for an absolute path, if the path is simulated.
     pub(super) fn replace_system_path(&mut self, thread: ThreadId, path: &Path, effect: Effect) -> Option<Replacement> {
-        let Thread { process, node, virtual_tid, .. } = self.threads[thread];
         let path = path.to_str()?;
         let may_be_simulated = path.starts_with("/proc/") || path.starts_with("/etc/host");
         if !may_be_simulated {
             return None;
         }
-        if matches!(effect, Effect::Opens(_))
-            && let Some(text) = self.machine_file(node, path)
-        {
-            return Some(Replacement::Contents(text));
+        if matches!(effect, Effect::Opens(_)) {
+            let generated = self.generate_machine_file(self.threads[thread].node, path);
+            if let Some(text) = generated {
+                return Some(Replacement::Contents(text));
+            }
         }
+        self.replace_below_proc(thread, path.strip_prefix("/proc/")?, effect)
+    }
 
+    /// Returns the substitute for a path relative to `/proc`, if it leads to or into the folder of a process.
+    fn replace_below_proc(&self, thread: ThreadId, path: &str, effect: Effect) -> Option<Replacement> {
+        let Thread { process, node, virtual_tid, .. } = self.threads[thread];
         let virtual_pid = self.processes[process].virtual_pid;
-        let components: Vec<_> = path.strip_prefix("/proc/")?.split('/').collect();
+        let components: Vec<_> = path.split('/').collect();
         match (effect, components.as_slice()) {
             (Effect::ReadsLink, ["self"]) => Some(Replacement::Link(virtual_pid.to_string().into())),
             (Effect::ReadsLink, ["thread-self"]) => {
@@ -116,14 +141,20 @@ impl Tracer {
             return Some(replacement);
         }
         if effect == Effect::ReadsLink
-            && let Ok(target) = fs::read_link(&real)
-            && let Some(private) = self.sandbox.private(node, &target)
+            && let Some(target) = self.visible_link_target(node, &real)
         {
-            return Some(Replacement::Link(self.sandbox.visible(node, &private)));
+            return Some(Replacement::Link(target));
         }
 
         // The kernel resolves `self` correctly, and allows a process more access through it.
         if path.has_literal_id { Some(Replacement::Path(real)) } else { None }
+    }
+
+    /// Returns the target of a symbolic link as a node knows it, if the link leads to a private file.
+    fn visible_link_target(&self, node: usize, link: &Path) -> Option<PathBuf> {
+        let target = fs::read_link(link).ok()?;
+        let private = self.sandbox.private(node, &target)?;
+        Some(self.sandbox.visible(node, &private))
     }
 
     /// Spells a path with real IDs. Returns `None` if the node has no such process or thread.
@@ -140,36 +171,31 @@ impl Tracer {
     /// Replaces the real IDs in a path such as `/proc/1/task/2`, which the kernel has reported, with virtual ones.
     pub(super) fn with_virtual_ids(&self, node: usize, path: PathBuf) -> PathBuf {
         let Some(text) = path.to_str().filter(|text| text.starts_with("/proc/")) else { return path };
-        let translate = |id: &mut String| {
-            if let Ok(real_id) = id.parse() {
-                *id = self.virtual_id(node, real_id).to_string();
-            }
+        let to_virtual = |name: &str| match name.parse() {
+            Ok(real_id) => self.virtual_id(node, real_id).to_string(),
+            Err(_) => name.to_owned(),
         };
 
         let mut parts: Vec<_> = text.split('/').map(str::to_owned).collect();
-        match parts.as_mut_slice() {
-            [_root, _proc, pid, folder, tid, ..] if folder == "task" => {
-                translate(pid);
-                translate(tid);
+        if let [_root, _proc, pid, below @ ..] = parts.as_mut_slice() {
+            *pid = to_virtual(pid);
+            if let [folder, tid, ..] = below
+                && folder == "task"
+            {
+                *tid = to_virtual(tid);
             }
-            [_root, _proc, pid, ..] => translate(pid),
-            _ => {}
         }
         parts.join("/").into()
     }
 
     /// Returns the contents of a simulated file that does not belong to a process.
-    fn machine_file(&mut self, node: usize, path: &str) -> Option<String> {
+    fn generate_machine_file(&mut self, node: usize, path: &str) -> Option<String> {
         Some(match path {
             "/etc/hosts" => self.hosts_file(),
             "/etc/hostname" | "/proc/sys/kernel/hostname" => format!("{}\n", self.names[node]),
             "/proc/sys/kernel/random/uuid" => uuid(self.nodes[node].rng.random()),
             "/proc/sys/kernel/random/boot_id" => uuid(u128::from(self.seed) << 64 | node as u128),
-            "/proc/uptime" => {
-                let uptime_ns = self.monotonic_ns(node);
-                let hundredths = uptime_ns % NANOS_PER_SECOND / NANOS_PER_TICK;
-                format!("{}.{hundredths:02} 0.00\n", uptime_ns / NANOS_PER_SECOND)
-            }
+            "/proc/uptime" => uptime_file(self.monotonic_ns(node)),
             "/proc/loadavg" => "0.00 0.00 0.00 1/100 1\n".to_owned(),
             "/proc/meminfo" => MEMINFO.to_owned(),
             "/proc/stat" => self.machine_stat_file(node),
@@ -195,19 +221,18 @@ impl Tracer {
         if let ["net", name] = *path.rest {
             return self.network_file(node, name).map(Replacement::Contents);
         }
-        let [name @ ("stat" | "status" | "statm" | "mountinfo")] = *path.rest else { return None };
+        let file = CorrectedFile::parse(path.rest)?;
         let process = self.process_by_virtual_pid(node, path.pid)?;
         let Ok(bytes) = fs::read(real_path) else { return Some(Replacement::Missing) };
         let real_text = String::from_utf8_lossy(&bytes);
 
         // The files of a process describe its main thread.
         let virtual_tid = path.tid.unwrap_or(path.pid);
-        Some(Replacement::Contents(match name {
-            "stat" => self.thread_stat_file(process, virtual_tid, &real_text),
-            "status" => self.thread_status_file(process, virtual_tid, &real_text),
-            "statm" => format!("{} {} 0 0 0 0 0\n", pages(VIRTUAL_KIB), pages(RESIDENT_KIB)),
-            "mountinfo" => mount_table::renumbered(&real_text),
-            _ => unreachable!("the name was checked above"),
+        Some(Replacement::Contents(match file {
+            CorrectedFile::Stat => self.thread_stat_file(process, virtual_tid, &real_text),
+            CorrectedFile::Status => self.thread_status_file(process, virtual_tid, &real_text),
+            CorrectedFile::Statm => format!("{} {} 0 0 0 0 0\n", pages(VIRTUAL_KIB), pages(RESIDENT_KIB)),
+            CorrectedFile::Mountinfo => mount_table::renumbered(&real_text),
         }))
     }
 
@@ -215,6 +240,7 @@ impl Tracer {
     /// and names of the fields are those in `proc_pid_stat(5)`.
     fn thread_stat_file(&self, process: ProcessId, virtual_tid: pid_t, real_text: &str) -> String {
         let node = self.processes[process].node;
+        // The command may contain parentheses itself, so the last one ends it.
         let (head, real_fields) = real_text.trim_end().rsplit_once(") ").unwrap_or_default();
         let (_, command) = head.split_once('(').unwrap_or_default();
         let state_letter = &self.state_in_proc(process, virtual_tid)[..1];
@@ -280,7 +306,7 @@ impl Tracer {
     }
 
     /// Handles `getdents64`. A listing of `/proc` has only the node's processes, and one of a process's `task` folder
-    /// has the virtual IDs of its threads. The position in such a listing is the lowest ID that is still to come.
+    /// has the virtual IDs of its threads.
     pub(super) fn list_call(&self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let [fd, buffer, capacity, ..] = call.arguments;
@@ -289,26 +315,10 @@ impl Tracer {
         let Some(folder) = self.processes[process].descriptor(fd as i32)? else { return Ok(Decision::Pass) };
         let start = rustix::fs::tell(&folder)?;
 
-        // The dots take two positions that are lower than any virtual ID.
-        let dots = [(0, ".".to_owned()), (1, "..".to_owned())];
-        let subfolders = ids.into_iter().map(|id| (u64::from(id.cast_unsigned()), id.to_string()));
-        let remaining = dots.into_iter().chain(subfolders).filter(|(position, _)| *position >= start);
-
-        let mut entries = Vec::new();
-        let mut next_position = start;
-        for (position, name) in remaining {
-            let entry = folder_entry(position + 1, &name);
-            if entries.len() + entry.len() > capacity as usize {
-                // An empty result would mean that the listing has ended.
-                if entries.is_empty() {
-                    return Ok(Decision::failure(Errno::INVAL));
-                }
-                break;
-            }
-            entries.extend(entry);
-            next_position = position + 1;
-        }
-
+        let Some(FolderBatch { entries, next_position }) = FolderBatch::encode(&ids, start, capacity as usize) else {
+            // An empty result would mean that the listing has ended.
+            return Ok(Decision::failure(Errno::INVAL));
+        };
         self.processes[process].memory.write(buffer, &entries)?;
         rustix::fs::seek(&folder, rustix::fs::SeekFrom::Start(next_position))?;
         Ok(Decision::Return(entries.len().cast_signed() as i64))
@@ -335,6 +345,35 @@ fn pages(kib: u64) -> u64 {
     kib * 1024 / rustix::param::page_size() as u64
 }
 
+/// The part of a folder's listing that one `getdents64` returns.
+struct FolderBatch {
+    entries: Vec<u8>,
+    next_position: u64,
+}
+
+impl FolderBatch {
+    /// Lists a folder that has a subfolder for each of the sorted `ids`, from the position `start` on. A subfolder's
+    /// position is its ID. Returns `None` if not even the first entry fits into `capacity` bytes.
+    fn encode(ids: &[pid_t], start: u64, capacity: usize) -> Option<Self> {
+        // The dots take two positions that are lower than any virtual ID.
+        let dots = [(0, ".".to_owned()), (1, "..".to_owned())];
+        let subfolders = ids.iter().map(|id| (u64::from(id.cast_unsigned()), id.to_string()));
+        let remaining = dots.into_iter().chain(subfolders).filter(|(position, _)| *position >= start);
+
+        let mut batch = Self { entries: Vec::new(), next_position: start };
+        for (position, name) in remaining {
+            let next_position = position + 1;
+            let entry = folder_entry(next_position, &name);
+            if batch.entries.len() + entry.len() > capacity {
+                return if batch.entries.is_empty() { None } else { Some(batch) };
+            }
+            batch.entries.extend(entry);
+            batch.next_position = next_position;
+        }
+        Some(batch)
+    }
+}
+
 /// Encodes a `struct linux_dirent64` for a folder. `next` is the position of the next entry, and serves as the inode.
 fn folder_entry(next: u64, name: &str) -> Vec<u8> {
     // The fields are `d_ino`, `d_off`, `d_reclen`, `d_type` and `d_name`, which ends with a NUL.
@@ -347,8 +386,16 @@ fn folder_entry(next: u64, name: &str) -> Vec<u8> {
     entry
 }
 
+/// Returns `/proc/uptime`: the uptime in seconds, and an idle time of zero. A tick is a hundredth of a second.
+fn uptime_file(uptime_ns: u64) -> String {
+    let seconds = uptime_ns / NANOS_PER_SECOND;
+    let ticks = uptime_ns % NANOS_PER_SECOND / NANOS_PER_TICK;
+    format!("{seconds}.{ticks:02} 0.00\n")
+}
+
 /// Formats bits as a UUID of version 4, followed by a newline.
 fn uuid(bits: u128) -> String {
     let hex = format!("{bits:032x}");
+    // The version (4) and the variant (8) replace the digits at 12 and 16.
     format!("{}-{}-4{}-8{}-{}\n", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
 }

@@ -27,11 +27,18 @@ impl RandomSites {
     /// Searches an executable for `RDRAND` and `RDSEED`. The addresses are relative to its entry point.
     pub(super) fn search(file: &File) -> Self {
         let Code { from_entry, bytes } = Code::read(file, MAX_CODE_BYTES).unwrap_or_default();
-        let (likely, alternatives): (Vec<_>, Vec<_>) = RandomInstruction::find(&bytes).unzip();
-        let are_too_many = likely.len() > HARDWARE_BREAKPOINTS;
+        let starts: Vec<_> = RandomInstruction::find(&bytes).collect();
         // Only the first few addresses get a hardware breakpoint, so all likely starts precede the alternative ones.
-        let offsets = likely.into_iter().chain(alternatives.into_iter().flatten());
-        Self { addresses: offsets.map(|offset| from_entry.wrapping_add(offset as u64)).collect(), are_too_many }
+        let likely = starts.iter().map(|start| start.likely);
+        let alternatives = starts.iter().filter_map(|start| start.alternative);
+        let addresses = likely.chain(alternatives).map(|offset| from_entry.wrapping_add(offset as u64)).collect();
+        Self { addresses, are_too_many: starts.len() > HARDWARE_BREAKPOINTS }
+    }
+
+    /// Converts the sites of an executable to those in a process that has loaded its entry point at `entry`.
+    pub(super) fn loaded_at(&self, entry: u64) -> Self {
+        let addresses = self.addresses.iter().map(|offset| entry.wrapping_add(*offset)).collect();
+        Self { addresses, ..*self }
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) struct Device {
 }
 
 /// Finds [`FUNCTION`] in a file, unless it is too short to hold its replacement.
-fn find(file: &File) -> Option<Device> {
+fn find_device(file: &File) -> Option<Device> {
     let symbols = Symbols::read(file)?;
     let function = symbols.find(FUNCTION).filter(|function| function.length >= GETRANDOM_STUB.len() as u64)?;
     Some(Device { offset: function.offset, entry: symbols.entry })
@@ -56,9 +56,11 @@ impl Tracer {
     /// address at which the process has loaded that file.
     fn replace_device(&mut self, process: ProcessId, path: &str, load_address: impl Fn(&Device) -> u64) {
         // The stub is empty on ARM64, where `std::random_device` uses the kernel anyway.
-        if !GETRANDOM_STUB.is_empty()
-            && let Some(Some(device)) = self.devices.get_or_compute(path, find).as_deref()
-        {
+        if GETRANDOM_STUB.is_empty() {
+            return;
+        }
+        let Some(search_result) = self.devices.get_or_compute(path, find_device) else { return };
+        if let Some(device) = search_result.as_ref() {
             let address = load_address(device).wrapping_add(device.offset);
             // The write fails if the process has been killed. A later wait reports its exit.
             self.processes[process].memory.write(address, GETRANDOM_STUB).ok();

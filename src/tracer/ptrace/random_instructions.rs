@@ -24,8 +24,7 @@ impl Tracer {
     pub(super) fn find_random_instructions(&mut self, process: ProcessId, entry: u64) -> bool {
         let path = format!("/proc/{}/exe", self.processes[process].pid);
         let found = self.random_instructions.get_or_compute(&path, RandomSites::search).unwrap_or_default();
-        let addresses = found.addresses.iter().map(|offset| entry.wrapping_add(*offset)).collect();
-        self.processes[process].random_instructions = RandomSites { addresses, ..*found };
+        self.processes[process].random_instructions = found.loaded_at(entry);
         for thread in self.processes[process].threads.clone() {
             self.watch_random_instructions(thread);
         }

@@ -21,6 +21,8 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// The flag that makes a single socket call nonblocking.
 const DONT_WAIT: u64 = libc::MSG_DONTWAIT as u64;
+/// The end of a read or an `accept` whose timeout has expired.
+const FAIL_WITH_EAGAIN: OnTimeout = OnTimeout::Return(-(libc::EAGAIN as i64));
 /// The maximum number of random bytes written to one buffer.
 const MAX_RANDOM: u64 = 1 << 20;
 /// The offset of the length in `struct iovec`, which starts with the address.
@@ -40,22 +42,31 @@ impl Tracer {
     /// Handles `read`, `recvfrom`, `accept` and related calls.
     pub(super) fn read_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        let [fd, _, length, ..] = call.arguments;
-        let fd = fd as i32;
+        let fd = call.arguments[0] as i32;
         let Some(descriptor) = self.processes[process].shared_descriptor(fd)? else { return Ok(Decision::Pass) };
         let is_stdin = self.processes[process].is_stdin(fd);
         let kind = if is_stdin { DescriptorKind::Input } else { self.kind_of(node, &descriptor) };
 
-        if kind == DescriptorKind::Socket
-            && let Some(simulated) = self.locate(thread, call, &descriptor)
-        {
-            let socket = Rc::into_inner(descriptor).expect("only stdin is shared");
-            return match call.number {
-                libc::SYS_accept | libc::SYS_accept4 => self.accept_call(thread, socket, simulated),
-                _ => self.socket_operation(thread, call, socket, simulated),
-            };
-        }
+        let simulated_socket =
+            if kind == DescriptorKind::Socket { self.locate(thread, call, &descriptor) } else { None };
+        let Some(id) = simulated_socket else { return self.read_descriptor(thread, call, descriptor, kind) };
 
+        let socket = Rc::into_inner(descriptor).expect("only stdin is shared");
+        match call.number {
+            libc::SYS_accept | libc::SYS_accept4 => self.accept_call(thread, socket, id),
+            _ => self.socket_operation(thread, call, socket, id),
+        }
+    }
+
+    /// Handles a read from anything but a simulated socket. Random devices and expired timerfds are emulated.
+    fn read_descriptor(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        descriptor: Rc<OwnedFd>,
+        kind: DescriptorKind,
+    ) -> io::Result<Decision> {
+        let [_, _, length, ..] = call.arguments;
         // A read of no bytes never blocks.
         if call.number == libc::SYS_read && length == 0 {
             return Ok(Decision::Pass);
@@ -63,11 +74,11 @@ impl Tracer {
         if is_read(call) && kind == DescriptorKind::Random {
             return self.read_random(thread, call);
         }
-        if is_read(call)
-            && kind == DescriptorKind::Other
-            && let Some(decision) = self.read_expired_timerfd(thread, call, &descriptor)?
-        {
-            return Ok(decision);
+        if is_read(call) && kind == DescriptorKind::Other {
+            let emulated = self.read_expired_timerfd(thread, call, &descriptor)?;
+            if let Some(decision) = emulated {
+                return Ok(decision);
+            }
         }
         self.read_when_ready(thread, call, descriptor, kind)
     }
@@ -83,12 +94,17 @@ impl Tracer {
         if self.timer_of(descriptor).is_none() {
             return Ok(None);
         }
-        let Some(&TraceeBuffer { address, length }) = self.buffers(thread, call)?.first() else { return Ok(None) };
+        let buffers = self.buffers(thread, call)?;
+        let Some(&TraceeBuffer { address, length }) = buffers.first() else { return Ok(None) };
         if length < EXPIRATIONS_BYTES {
             return Ok(None);
         }
-        let Some(expirations @ 1..) = self.read_timer(thread, descriptor) else { return Ok(None) };
 
+        // Reading the timer resets its count, so the buffer is checked first.
+        let expirations = self.read_timer(thread, descriptor).unwrap_or(0);
+        if expirations == 0 {
+            return Ok(None);
+        }
         self.reset_backoff(thread);
         self.processes[self.threads[thread].process].memory.write(address, &expirations.to_ne_bytes())?;
         Ok(Some(Decision::Return(EXPIRATIONS_BYTES.cast_signed())))
@@ -104,8 +120,8 @@ impl Tracer {
     ) -> io::Result<Decision> {
         self.exchange_at_once()?;
         let now = self.node_time(self.threads[thread].node);
-        let wanted = vec![(descriptor, PollFlags::IN)];
-        let (descriptor, _) = &wanted[0];
+        let wanted = [(descriptor, PollFlags::IN)];
+        let [(descriptor, _)] = &wanted;
         // A regular file never blocks, so it needs no poll.
         let is_ready = kind == DescriptorKind::File || self.is_ready(thread, &wanted)?;
         let blocking = if is_ready { Blocking::Never } else { blocking(call, descriptor, kind, now) };
@@ -116,32 +132,33 @@ impl Tracer {
         }
 
         let outcome = descriptors::call(is_ready, blocking, now);
-        let on_timeout = OnTimeout::Return(-i64::from(libc::EAGAIN));
-        Ok(self.decide_wait(thread, outcome, Waiting::Descriptors(wanted, kind), on_timeout, None))
+        Ok(self.decide_wait(thread, outcome, Waiting::Descriptors(wanted.into(), kind), FAIL_WITH_EAGAIN, None))
     }
 
     /// Handles `accept` on a simulated socket. The kernel runs the call once a connection is waiting.
     fn accept_call(&mut self, thread: ThreadId, socket: OwnedFd, id: SocketId) -> io::Result<Decision> {
         self.exchange_at_once()?;
-        let state = self.network.socket(id);
-        if !state.is_listening() {
-            return Ok(Decision::failure(if state.is_datagram { Errno::OPNOTSUPP } else { Errno::INVAL }));
+        let listener = self.network.socket(id);
+        if !listener.is_listening() {
+            return Ok(Decision::failure(if listener.is_datagram { Errno::OPNOTSUPP } else { Errno::INVAL }));
+        }
+
+        let is_nonblocking = rustix::fs::fcntl_getfl(&socket)?.contains(OFlags::NONBLOCK);
+        let timeout = listener.options.timeout(RECEIVE_TIMEOUT);
+        // The timeout is only simulated, so the kernel would block instead of failing at once.
+        if !is_nonblocking && timeout == Some(Duration::ZERO) && !listener.can_accept() {
+            return Ok(Decision::failure(Errno::AGAIN));
         }
 
         let now = self.node_time(self.threads[thread].node);
-        let blocking = if rustix::fs::fcntl_getfl(&socket)?.contains(OFlags::NONBLOCK) {
-            Blocking::Never
-        } else {
-            match state.options.timeout(RECEIVE_TIMEOUT) {
-                Some(Duration::ZERO) if !state.can_accept() => return Ok(Decision::failure(Errno::AGAIN)),
-                Some(timeout) => Blocking::Until(now + timeout),
-                None => Blocking::Forever,
-            }
+        let blocking = match timeout {
+            _ if is_nonblocking => Blocking::Never,
+            Some(timeout) => Blocking::Until(now + timeout),
+            None => Blocking::Forever,
         };
-
-        let outcome = descriptors::call(state.can_accept(), blocking, now);
+        let outcome = descriptors::call(listener.can_accept(), blocking, now);
         let waiting = Waiting::Descriptors(vec![(socket.into(), PollFlags::IN)], DescriptorKind::Socket);
-        Ok(self.decide_wait(thread, outcome, waiting, OnTimeout::Return(-i64::from(libc::EAGAIN)), None))
+        Ok(self.decide_wait(thread, outcome, waiting, FAIL_WITH_EAGAIN, None))
     }
 
     /// Returns whether a node is blocked on its stdin, and its other threads wait only for each other, with no timeout.
@@ -230,14 +247,8 @@ impl Tracer {
     /// Resumes a thread whose file descriptor is ready. A timerfd read and a `splice` are handled again; any other
     /// call runs in the kernel.
     pub(super) fn run_readable(&mut self, thread: ThreadId) -> io::Result<()> {
-        if let ThreadState::Parked(Parked { call, waiting: Waiting::Descriptors(wanted, _), .. }) =
-            &self.threads[thread].state
-        {
-            let reads_timerfd =
-                is_read(call) && wanted.first().is_some_and(|(descriptor, _)| self.timer_of(descriptor).is_some());
-            if reads_timerfd || call.number == libc::SYS_splice {
-                return self.run_again(thread);
-            }
+        if self.waits_in_timerfd_read_or_splice(thread) {
+            return self.run_again(thread);
         }
 
         // Keep the parked call, so that `confirm_wake` can park the thread again if another one takes the event first.
@@ -246,38 +257,55 @@ impl Tracer {
         Ok(())
     }
 
+    fn waits_in_timerfd_read_or_splice(&self, thread: ThreadId) -> bool {
+        let ThreadState::Parked(Parked { call, waiting, .. }) = &self.threads[thread].state else { return false };
+        let Waiting::Descriptors(wanted, _) = waiting else { return false };
+        let reads_timerfd =
+            is_read(call) && wanted.first().is_some_and(|(descriptor, _)| self.timer_of(descriptor).is_some());
+        reads_timerfd || call.number == libc::SYS_splice
+    }
+
     /// Checks that the event for which a thread was woken is still there. If so, prepares its call and returns true.
     /// Otherwise parks the thread again, because its call would block in the kernel.
     pub(super) fn confirm_wake(&mut self, thread: ThreadId) -> io::Result<bool> {
         let Some(parked) = self.threads[thread].woken.take() else { return Ok(true) };
         let is_poll_outdated = self.last_polled != Some(thread);
-        if let Waiting::Descriptors(wanted, _) = &parked.waiting
-            && is_poll_outdated
+        if is_poll_outdated
+            && let Waiting::Descriptors(wanted, _) = &parked.waiting
             && !self.is_ready(thread, wanted)?
         {
-            // A signal may have been sent while the thread was not parked.
-            let state = &mut self.nodes[self.threads[thread].node];
-            state.signaled = true;
-            state.wake_reason.add(WakeReason::Activity);
-            self.park(thread, parked);
+            self.park_after_lost_event(thread, parked);
             return Ok(false);
         }
-        self.pass_to_kernel(thread, &parked.call, parked.due.map(|due| due.node_time))
-            .or_else(ignore_no_such_thread)?;
+
+        let due = parked.due.map(|due| due.node_time);
+        self.pass_to_kernel(thread, &parked.call, due).or_else(ignore_no_such_thread)?;
         Ok(true)
+    }
+
+    /// Parks a woken thread again, and has its node checked for signals that were sent while it was not parked.
+    fn park_after_lost_event(&mut self, thread: ThreadId, parked: Parked) {
+        let node = &mut self.nodes[self.threads[thread].node];
+        node.signaled = true;
+        node.wake_reason.add(WakeReason::Activity);
+        self.park(thread, parked);
+    }
+}
+
+/// Returns the `MSG_*` flags of a call that receives from a socket, or 0 for any other call.
+const fn receive_flags(call: &Call) -> u64 {
+    match (call.number, call.arguments) {
+        (libc::SYS_recvfrom | libc::SYS_recvmmsg, [_, _, _, flags, ..]) | (libc::SYS_recvmsg, [_, _, flags, ..]) => {
+            flags
+        }
+        _ => 0,
     }
 }
 
 /// Returns how long a read that starts at `now` may block.
 fn blocking(call: &Call, descriptor: &OwnedFd, kind: DescriptorKind, now: Time) -> Blocking {
-    let flags = match (call.number, call.arguments) {
-        (libc::SYS_recvfrom | libc::SYS_recvmmsg, [_, _, _, flags, ..]) | (libc::SYS_recvmsg, [_, _, flags, ..]) => {
-            flags
-        }
-        _ => 0,
-    };
     let status = rustix::fs::fcntl_getfl(descriptor).unwrap_or(OFlags::empty());
-    let is_nonblocking = status.contains(OFlags::NONBLOCK) || flags & DONT_WAIT != 0;
+    let is_nonblocking = status.contains(OFlags::NONBLOCK) || receive_flags(call) & DONT_WAIT != 0;
     // Reading a write-only file descriptor fails immediately.
     let is_write_only = status & OFlags::ACCMODE == OFlags::WRONLY;
     if is_nonblocking || is_write_only {

@@ -43,21 +43,23 @@ fn closes(call: &Call, fd: u32) -> bool {
 impl Tracer {
     /// Records which standard streams of a process that has just called `execve` are those of its node.
     pub(super) fn find_standard_streams(&mut self, process: ProcessId) {
-        let state = &self.processes[process];
-        let [stdin, stdout, stderr] = [0, 1, 2].map(|fd| state.descriptor(fd).ok().flatten());
-        let is_output = |file: Option<&OwnedFd>, output| {
-            let Some(file) = file else { return false };
-            fstat(file).is_ok_and(|status| self.nodes[state.node].is_output(output, &status))
-        };
+        let node = self.processes[process].node;
+        let duplicate = |fd: u32| self.processes[process].descriptor(fd.cast_signed()).ok().flatten();
+        let [stdin, stdout, stderr] = [STDIN, STDOUT, STDERR].map(duplicate);
         let known_outputs = KnownOutputs {
-            stdout: is_output(stdout.as_ref(), NodeOutput::Stdout),
-            stderr: is_output(stderr.as_ref(), NodeOutput::Stderr),
+            stdout: stdout.as_ref().is_some_and(|file| self.leads_to_output(node, file, NodeOutput::Stdout)),
+            stderr: stderr.as_ref().is_some_and(|file| self.leads_to_output(node, file, NodeOutput::Stderr)),
         };
-        let node_stdin = stdin.filter(|file| self.kind_of(state.node, file) == DescriptorKind::Input);
+        let node_stdin = stdin.filter(|file| self.kind_of(node, file) == DescriptorKind::Input);
 
-        self.processes[process].stdin = node_stdin.map(Rc::new);
-        self.processes[process].lacks_stdout = stdout.is_none();
-        self.processes[process].known_outputs = known_outputs;
+        let process = &mut self.processes[process];
+        process.stdin = node_stdin.map(Rc::new);
+        process.lacks_stdout = stdout.is_none();
+        process.known_outputs = known_outputs;
+    }
+
+    fn leads_to_output(&self, node: usize, file: &OwnedFd, output: NodeOutput) -> bool {
+        fstat(file).is_ok_and(|status| self.nodes[node].is_output(output, &status))
     }
 
     /// Prepares for a call that may close or replace a standard stream. Returns a decision if the thread must first
@@ -75,7 +77,8 @@ impl Tracer {
         // first, so trap them as soon as a file could get that descriptor. Also trap them before the process creates a
         // thread or a child, because only a single thread may run without the filter.
         let may_become_file = closes(call, STDOUT) || self.processes[process].lacks_stdout;
-        if may_become_file || filter::SPAWNS.contains(&call.number) { self.trap_stdout(thread, call) } else { Ok(None) }
+        let spawns = filter::SPAWNS.contains(&call.number);
+        if may_become_file || spawns { self.trap_stdout(thread, call) } else { Ok(None) }
     }
 
     /// Records that the standard streams that a call may close or replace are no longer known to be the node's.
@@ -105,16 +108,21 @@ impl Tracer {
         // Writes must be trapped if they go to a private file, or could block in real time.
         let [source_fd, ..] = call.arguments;
         let is_private = self.open_file(thread, source_fd)?.is_some_and(|open| open.private.is_some());
-        let status = self.processes[process].descriptor(source_fd as i32)?.and_then(|file| fstat(file).ok());
-        let may_block = status.is_some_and(|status| {
-            let is_node_output = self.nodes[node].is_any_output(&status);
-            !is_node_output && matches!(FileType::from_raw_mode(status.st_mode), FileType::Fifo | FileType::Socket)
-        });
+        let source = self.processes[process].descriptor(source_fd as i32)?;
+        let may_block = source.is_some_and(|file| self.may_block_writer(node, &file));
         if !is_private && !may_block {
             return Ok(Decision::Pass);
         }
 
-        Ok(self.trap_stdout(thread, call)?.unwrap_or(Decision::Pass))
+        let filter_installation = self.trap_stdout(thread, call)?;
+        Ok(filter_installation.unwrap_or(Decision::Pass))
+    }
+
+    /// Returns whether a file is a pipe or a socket, other than the node's own stdout and stderr.
+    fn may_block_writer(&self, node: usize, file: &OwnedFd) -> bool {
+        let Ok(status) = fstat(file) else { return false };
+        let is_node_output = self.nodes[node].is_any_output(&status);
+        !is_node_output && matches!(FileType::from_raw_mode(status.st_mode), FileType::Fifo | FileType::Socket)
     }
 
     /// Makes a thread install the filter that traps `write` to stdout and stderr, and then repeat `call`. Returns

@@ -23,6 +23,12 @@ pub(super) use arch::{
     PROLOGUE, RETURN, RandomInstruction, budgeted, calls, read_clock, start_at_prologue,
 };
 
+/// The offsets at which an instruction may start, given that only its opcode has been found.
+pub(super) struct InstructionStart {
+    pub(super) likely: usize,
+    pub(super) alternative: Option<usize>,
+}
+
 /// The index of a system call argument and its new value.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ArgumentChange {

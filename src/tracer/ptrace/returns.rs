@@ -11,7 +11,7 @@ use super::process::{
     AtExit, Parked, PidLocation, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting,
 };
 use super::registers::{ArgumentChange, Call, calls};
-use super::siginfo::{self, SIGINFO, SIGNALFD_SIGINFO};
+use super::siginfo::{self, Layout, SIGINFO, SIGNALFD_SIGINFO};
 use gossip_gloomers_runtime::time::Time;
 
 /// The kernel's internal error code that restarts a call if the signal handler has `SA_RESTART`, and otherwise becomes
@@ -21,6 +21,43 @@ const ERESTARTSYS: i32 = 512;
 const POINTER_ARGUMENT: usize = 1;
 /// An address that no process can access.
 const INVALID_POINTER: u64 = u64::MAX;
+
+/// The way in which a system call ends for the program.
+enum CallEnding {
+    /// The program is to see this result.
+    Returns(i64),
+    /// The thread's registers are set already, for example to repeat the call.
+    RegistersSet,
+}
+
+impl AtExit {
+    /// Returns whether the action has anything to do after a call with this result.
+    fn applies_to(self, result: i64) -> bool {
+        match self {
+            Self::Started(_) | Self::CorrectSiginfo { .. } => result > 0,
+            Self::Awaited { .. } | Self::Accepted { .. } | Self::AcceptedReal => result >= 0,
+            // Even after a failure, the memory may hold a real ID that the tracer has put there.
+            Self::TranslatePid(location) => result >= 0 || matches!(location, PidLocation::Memory(_)),
+            Self::Copied => result == -i64::from(libc::EXDEV),
+            // Failed connection attempts, which the C library routinely makes, do not affect determinism.
+            Self::Connected { .. } => result == 0 || result == -i64::from(libc::EINPROGRESS),
+            Self::Listening { .. } => result == 0,
+            Self::Interrupted { .. }
+            | Self::Filtered
+            | Self::Mapped
+            | Self::Opened(_)
+            | Self::Renewing(_)
+            | Self::WriteRemaining { .. }
+            | Self::Note(_) => true,
+            Self::Nothing => false,
+        }
+    }
+
+    /// Returns whether the action finishes a call of the tracer, and restores the registers of the program's own call.
+    const fn restores_registers(self) -> bool {
+        matches!(self, Self::Filtered | Self::Mapped | Self::Opened(_) | Self::Renewing(_))
+    }
+}
 
 impl Tracer {
     /// Prepares a call that the kernel is about to run. `due` is the call's deadline if it was parked.
@@ -87,15 +124,12 @@ impl Tracer {
     /// Lets a parked call run in the kernel, and returns its parked state. A simulated socket call is interrupted
     /// instead, and `None` is returned.
     pub(super) fn let_run(&mut self, thread: ThreadId) -> io::Result<Option<Parked>> {
-        if let ThreadState::Parked(Parked { waiting: Waiting::Connection(_) | Waiting::Operation(_), .. }) =
-            self.threads[thread].state
-        {
+        if let ThreadState::Parked(Parked { call, due, ref waiting, .. }) = self.threads[thread].state {
             // The kernel does not know about these waits. Only a signal ends them early.
-            self.interrupt(thread)?;
-            return Ok(None);
-        }
-
-        if let ThreadState::Parked(Parked { call, due, .. }) = self.threads[thread].state {
+            if matches!(waiting, Waiting::Connection(_) | Waiting::Operation(_)) {
+                self.interrupt(thread)?;
+                return Ok(None);
+            }
             self.pass_to_kernel(thread, &call, due.map(|due| due.node_time))?;
         }
         Ok(self.make_ready(thread, Resume::Continue))
@@ -103,11 +137,11 @@ impl Tracer {
 
     /// Ends a simulated `connect`, send or receive because of a signal.
     fn interrupt(&mut self, thread: ThreadId) -> io::Result<()> {
-        let Some(Parked { call, due, waiting, .. }) = self.make_ready(thread, Resume::Continue) else { return Ok(()) };
+        let parked = self.make_ready(thread, Resume::Continue);
+        let Some(Parked { call, due, waiting, .. }) = parked else { return Ok(()) };
         if let Waiting::Connection(connection) = waiting {
             self.stop_waiting_for(connection);
-        }
-        if let Waiting::Operation(operation) = waiting {
+        } else if let Waiting::Operation(operation) = waiting {
             // A call that has already moved some data, or that may not block, returns normally.
             let result = operation.result(Errno::AGAIN);
             if result > 0 || operation.has(libc::MSG_DONTWAIT) {
@@ -134,7 +168,8 @@ impl Tracer {
 
         // A negative ID denotes a process group.
         let virtual_id = call.arguments[id_index] as pid_t;
-        let pid = self.real_process_id(self.threads[thread].node, virtual_id.checked_abs()?)?;
+        let unsigned_id = virtual_id.checked_abs()?;
+        let pid = self.real_process_id(self.threads[thread].node, unsigned_id)?;
         let real_id = if virtual_id < 0 { -pid } else { pid };
         Some(ArgumentChange { index: id_index, value: i64::from(real_id).cast_unsigned() })
     }
@@ -147,11 +182,11 @@ impl Tracer {
         at_exit: AtExit,
         change: Option<ArgumentChange>,
     ) -> io::Result<()> {
-        let former = change.map(|change| ArgumentChange { value: call.arguments[change.index], ..change });
+        let original_argument = change.map(|change| ArgumentChange { value: call.arguments[change.index], ..change });
         if change.is_some() {
             call.change(self.threads[thread].tid, change)?;
         }
-        self.threads[thread].at_exit = Some((at_exit, former));
+        self.threads[thread].at_exit = Some((at_exit, original_argument));
         Ok(())
     }
 
@@ -162,7 +197,8 @@ impl Tracer {
             return Ok(Some(Resume::Continue));
         };
         let call = Call::read(tid)?;
-        if let Some(result) = self.run_exit_action(thread, &call, at_exit)? {
+        let ending = self.run_exit_action(thread, &call, at_exit)?;
+        if let CallEnding::Returns(result) = ending {
             let changes_registers = original_argument.is_some() || result != call.result();
             if changes_registers {
                 call.finish(tid, result, original_argument)?;
@@ -171,88 +207,72 @@ impl Tracer {
         Ok(Some(Resume::Continue))
     }
 
-    /// Carries out `at_exit`, and returns the result that the program is to see. Returns `None` if the action takes
-    /// care of the thread's registers itself, for example to repeat the call.
-    fn run_exit_action(&mut self, thread: ThreadId, call: &Call, at_exit: AtExit) -> io::Result<Option<i64>> {
-        let process = self.threads[thread].process;
+    /// Carries out `at_exit`, if it applies to the call's result.
+    fn run_exit_action(&mut self, thread: ThreadId, call: &Call, at_exit: AtExit) -> io::Result<CallEnding> {
         let mut result = call.result();
+        if !at_exit.applies_to(result) {
+            return Ok(CallEnding::Returns(result));
+        }
+
         match at_exit {
             AtExit::Interrupted { restarts } => return self.end_interrupted_call(thread, restarts),
 
-            // The kernel has run a call of the tracer in place of the program's, so the registers are restored.
-            AtExit::Filtered => {
-                self.processes[process].traps_all_writes = result == 0;
-                self.repeat_entered_call(thread)?;
-                return Ok(None);
-            }
-            AtExit::Mapped => {
-                self.on_mapped(thread, result)?;
-                return Ok(None);
-            }
-            AtExit::Opened(family) => {
-                self.on_opened(thread, family, result)?;
-                return Ok(None);
-            }
-            AtExit::Renewing(socket) => {
-                self.on_renewing(thread, socket, result)?;
-                return Ok(None);
-            }
+            // These actions restore the registers.
+            AtExit::Filtered => self.finish_stdout_filter(thread, result)?,
+            AtExit::Mapped => self.on_mapped(thread, result)?,
+            AtExit::Opened(family) => self.on_opened(thread, family, result)?,
+            AtExit::Renewing(socket) => self.on_renewing(thread, socket, result)?,
 
             // These actions replace the result.
-            AtExit::Started(virtual_id) if result > 0 => result = virtual_id.into(),
-            // Even after a failure, the memory may hold a real ID that the tracer has put there.
-            AtExit::TranslatePid(place) if result >= 0 || matches!(place, PidLocation::Memory(_)) => {
-                result = self.make_virtual(thread, place, result)?;
-            }
-            AtExit::Awaited { info: None } if result >= 0 => result = self.finish_wait4(thread, result),
-            AtExit::Copied if result == -i64::from(libc::EXDEV) => result = self.on_copy_refused(thread),
+            AtExit::Started(virtual_id) => result = virtual_id.into(),
+            AtExit::TranslatePid(location) => result = self.make_virtual(thread, location, result)?,
+            AtExit::Awaited { info: None } => result = self.finish_wait4(thread, result),
+            AtExit::Copied => result = self.on_copy_refused(thread),
 
             // These actions keep the result.
-            AtExit::Awaited { info: Some(info) } if result >= 0 => self.finish_waitid(thread, info)?,
-            AtExit::Accepted { listener, place } if result >= 0 => self.on_accepted(thread, listener, place, result),
-            AtExit::CorrectSiginfo { address, layout } if result > 0 => {
-                let length = if layout.is_signalfd() { usize::try_from(result).unwrap_or(0) } else { siginfo::SIZE };
-                self.correct_in_memory(process, address, length, layout)?;
-            }
+            AtExit::Awaited { info: Some(info) } => self.finish_waitid(thread, info)?,
+            AtExit::Accepted { listener, place } => self.on_accepted(thread, listener, place, result),
+            AtExit::CorrectSiginfo { address, layout } => self.finish_signal_read(thread, address, layout, result)?,
             AtExit::WriteRemaining { due } => self.write_remaining(thread, call, due)?,
-            // Failed connection attempts, which the C library routinely makes, do not affect determinism.
-            AtExit::Connected { socket } if result == 0 || result == -i64::from(libc::EINPROGRESS) => {
-                self.on_connected(thread, socket);
-            }
-            AtExit::Listening { socket } if result == 0 => self.on_listening(thread, socket),
+            AtExit::Connected { socket } => self.on_connected(thread, socket),
+            AtExit::Listening { socket } => self.on_listening(thread, socket),
             AtExit::Note(remark) => self.on_noted_call_end(thread, remark, result),
-            AtExit::AcceptedReal if result >= 0 => self.on_accepted_real(thread, result as i32),
-
-            // With any other result, there is nothing to do.
-            AtExit::Started(_)
-            | AtExit::Awaited { .. }
-            | AtExit::CorrectSiginfo { .. }
-            | AtExit::TranslatePid(_)
-            | AtExit::Accepted { .. }
-            | AtExit::AcceptedReal
-            | AtExit::Copied
-            | AtExit::Connected { .. }
-            | AtExit::Listening { .. }
-            | AtExit::Nothing => {}
+            AtExit::AcceptedReal => self.on_accepted_real(thread, result as i32),
+            AtExit::Nothing => {}
         }
-        Ok(Some(result))
+        Ok(if at_exit.restores_registers() { CallEnding::RegistersSet } else { CallEnding::Returns(result) })
     }
 
-    /// Returns the result of a simulated call that a signal has interrupted. If another thread has accepted the signal
-    /// meanwhile, makes the thread repeat its call instead, and returns `None`.
-    fn end_interrupted_call(&self, thread: ThreadId, restarts: bool) -> io::Result<Option<i64>> {
-        // Check for a signal that still interrupts this thread. Both signal sets are empty, because the call does not
-        // wait for specific signals, and no other thread is being woken.
-        let awaited_signals = 0;
-        let mut taken_signals = 0;
-        let is_still_pending =
-            self.signals(thread).is_some_and(|signals| signals.wake(awaited_signals, &mut taken_signals));
-        if !is_still_pending {
+    /// Records whether `seccomp` has installed the filter for stdout, and makes the thread repeat its own call.
+    fn finish_stdout_filter(&mut self, thread: ThreadId, result: i64) -> io::Result<()> {
+        self.processes[self.threads[thread].process].traps_all_writes = result == 0;
+        self.repeat_entered_call(thread)
+    }
+
+    /// Corrects the signal information at `address`: `result` bytes from a signalfd, or else one `siginfo_t`.
+    fn finish_signal_read(&mut self, thread: ThreadId, address: u64, layout: Layout, result: i64) -> io::Result<()> {
+        let length = if layout.is_signalfd() { usize::try_from(result).unwrap_or(0) } else { siginfo::SIZE };
+        self.correct_in_memory(self.threads[thread].process, address, length, layout)
+    }
+
+    /// Ends a simulated call that a signal has interrupted. If another thread has accepted the signal meanwhile, makes
+    /// the thread repeat its call instead.
+    fn end_interrupted_call(&self, thread: ThreadId, restarts: bool) -> io::Result<CallEnding> {
+        if !self.is_still_interrupted(thread) {
             self.repeat_entered_call(thread)?;
-            return Ok(None);
+            return Ok(CallEnding::RegistersSet);
         }
         let error = if restarts { ERESTARTSYS } else { libc::EINTR };
-        Ok(Some(-i64::from(error)))
+        Ok(CallEnding::Returns(-i64::from(error)))
+    }
+
+    /// Returns whether a signal is pending that a thread neither blocks nor ignores.
+    fn is_still_interrupted(&self, thread: ThreadId) -> bool {
+        let Some(signals) = self.signals(thread) else { return false };
+        // The call does not wait for specific signals, and no other thread is being woken.
+        let awaited_signals = 0;
+        let mut taken_signals = 0;
+        signals.wake(awaited_signals, &mut taken_signals)
     }
 
     /// Rewinds a thread so that it repeats the call at whose entry it last stopped.

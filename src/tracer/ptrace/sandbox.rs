@@ -13,7 +13,6 @@ pub(super) use links::FinalLink;
 pub(super) use overlay::Need;
 
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
 use std::os::fd::OwnedFd;
@@ -53,6 +52,17 @@ pub(super) struct Sandbox {
     host_files: HostFiles,
 }
 
+/// Creates the folders with which the private files of every run start.
+fn create_tree(tree: &Path) -> io::Result<()> {
+    for name in [WORK, SYSTEM, NODES, MEMORY] {
+        fs::create_dir_all(tree.join(name))?;
+    }
+    for path in [tree, &tree.join(WORK)] {
+        fs::set_permissions(path, Permissions::from_mode(PUBLIC))?;
+    }
+    overlay::create_mount_point(tree)
+}
+
 impl Sandbox {
     /// Creates the files of a run in the new folder `folder`. If `program` lies in `/dev/shm`, that folder is not
     /// replaced, because the program could then not be started.
@@ -64,16 +74,12 @@ impl Sandbox {
 
         let folder = folder.canonicalize()?;
         let tree = folder.join(TREE);
-        for path in [folder.join("overlay"), tree.join(WORK), tree.join(SYSTEM), tree.join(NODES), tree.join(MEMORY)] {
-            fs::create_dir_all(path)?;
-        }
-        for path in [tree.clone(), tree.join(WORK)] {
-            fs::set_permissions(path, Permissions::from_mode(PUBLIC))?;
-        }
-        overlay::create_mount_point(&tree)?;
+        let overlay_folder = folder.join("overlay");
+        fs::create_dir_all(&overlay_folder)?;
+        create_tree(&tree)?;
 
-        // The folder `overlay` was created first, and has not changed since.
-        let began = fs::metadata(folder.join("overlay")).map(|first| (first.mtime(), first.mtime_nsec()))?;
+        // The overlay's folder is older than the tree, so its time marks the start of the run.
+        let began = fs::metadata(overlay_folder).map(|status| (status.mtime(), status.mtime_nsec()))?;
         let tree_handle = File::open(&tree)?;
         // Without namespaces, the tracer falls back to redirecting paths.
         let namespaces = if has_mounts_in_tmp() { None } else { Namespaces::create(&folder).ok() };
@@ -111,18 +117,12 @@ impl Sandbox {
 
     /// Creates a node's folders if necessary, and returns a function that makes a command run in the sandbox.
     pub(super) fn prepare(&self, node: usize, ipc: Option<&IpcNamespace>) -> io::Result<impl Fn(&mut Command) + use<>> {
-        let memory = self.memory_of(node);
-        fs::create_dir_all(self.for_tracer(&self.folder_of(node)))?;
-        fs::create_dir_all(self.for_tracer(&memory))?;
-        fs::set_permissions(self.for_tracer(&memory), Permissions::from_mode(PUBLIC))?;
+        self.create_node_folders(node)?;
 
         let work = self.for_program(WORK.as_ref());
-        let dev_shm = if self.seals_memory { Some(self.for_program(&memory)) } else { None };
+        let dev_shm = if self.seals_memory { Some(self.for_program(&self.memory_of(node))) } else { None };
         let enter = self.namespaces.as_ref().map(|namespaces| namespaces.enter(&work, dev_shm.as_deref(), ipc));
-
-        // An inherited `TMPDIR` is kept only if the overlay covers it.
-        let is_sealed = |folder: &OsStr| self.has_namespaces() && Path::new(folder).starts_with(TMP);
-        let replaces_tmpdir = std::env::var_os("TMPDIR").is_some_and(|folder| !is_sealed(&folder));
+        let replaces_tmpdir = self.has_uncovered_tmpdir();
         Ok(move |command: &mut Command| {
             if replaces_tmpdir {
                 command.env("TMPDIR", TMP);
@@ -135,10 +135,25 @@ impl Sandbox {
         })
     }
 
+    /// Creates a node's own folder and its `/dev/shm`, unless they exist.
+    fn create_node_folders(&self, node: usize) -> io::Result<()> {
+        fs::create_dir_all(self.for_tracer(&self.folder_of(node)))?;
+        let dev_shm = self.for_tracer(&self.memory_of(node));
+        fs::create_dir_all(&dev_shm)?;
+        fs::set_permissions(dev_shm, Permissions::from_mode(PUBLIC))
+    }
+
+    /// Returns whether programs would inherit a `TMPDIR` that no overlay covers.
+    fn has_uncovered_tmpdir(&self) -> bool {
+        let Some(tmpdir) = std::env::var_os("TMPDIR") else { return false };
+        !self.has_namespaces() || !Path::new(&tmpdir).starts_with(TMP)
+    }
+
     /// Empties a node's `/dev/shm`. Returns whether it had any files.
     pub(super) fn clear_memory(&self, node: usize) -> bool {
         let folder = self.for_tracer(&self.memory_of(node));
-        let entries: Vec<_> = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+        let Ok(listing) = fs::read_dir(folder) else { return false };
+        let entries: Vec<_> = listing.flatten().map(|entry| entry.path()).collect();
         for entry in &entries {
             fs::remove_file(entry).or_else(|_| fs::remove_dir_all(entry)).ok();
         }
@@ -148,6 +163,7 @@ impl Sandbox {
     /// Converts an absolute path, as a node or the kernel names it, to a private path. Returns `None` for a path on the
     /// host.
     pub(super) fn private(&self, node: usize, path: &Path) -> Option<PathBuf> {
+        // Without an overlay, the kernel reports the real paths of private files.
         if !self.has_namespaces()
             && let Ok(private) = path.strip_prefix(&self.tree)
         {
@@ -158,7 +174,11 @@ impl Sandbox {
         {
             return Some(self.memory_of(node).join(rest));
         }
+        self.private_in_tmp(path)
+    }
 
+    /// Converts a path in `/tmp` to a private path. Returns `None` if it lies elsewhere, or leads to the host's `/tmp`.
+    fn private_in_tmp(&self, path: &Path) -> Option<PathBuf> {
         let private = path.strip_prefix(TMP).ok()?;
         if self.is_exposed(path) {
             return None;
@@ -213,6 +233,11 @@ impl Sandbox {
     /// Returns whether the run has created or changed a private file, as opposed to seeing the host's.
     pub(super) fn is_written(&self, private: &Path) -> bool {
         exists(&self.tree.join(private))
+    }
+
+    /// Returns whether a private path leads to a regular file of the host that the run has not changed yet.
+    pub(super) fn is_inherited_file(&self, private: &Path) -> bool {
+        !self.is_written(private) && self.for_tracer(private).is_file()
     }
 
     /// Returns a handle to a file that the run has written. It fails if a symbolic link leads out of the run's files.

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use rustix::io::Errno;
 
+use super::PathCall;
 use crate::ptrace::Tracer;
 use crate::ptrace::file_calls::FollowUp;
 use crate::ptrace::host_changes::can_reach_other_runs;
@@ -19,15 +20,13 @@ pub(super) const fn writes(flags: i32) -> bool {
 }
 
 impl Tracer {
-    /// Returns what to do when a call with this effect returns, or the error with which the call must fail.
+    /// Returns what to do when a call returns, or the error with which the call must fail.
     pub(super) fn prepare_effect(
         &mut self,
-        node: usize,
-        call: &Call,
-        effect: Effect,
-        flags: i32,
+        path_call: &PathCall<'_>,
         paths: &[Resolved],
     ) -> Result<Option<FollowUp>, Errno> {
+        let PathCall { call, effect, open_flags, .. } = *path_call;
         let last = paths.last().expect("the call has a path");
         match effect {
             Effect::Describes(buffer) => {
@@ -36,33 +35,26 @@ impl Tracer {
             Effect::DescribesVolume => Ok(Some(Self::describe_volume(call, last.private.as_deref()))),
             Effect::ReadsLink | Effect::Other => Ok(None),
             // `O_TMPFILE` creates a file without a name, and leaves the path unchanged.
-            Effect::Opens(_) if !writes(flags) || flags & libc::O_TMPFILE == libc::O_TMPFILE => Ok(None),
+            Effect::Opens(_) if !writes(open_flags) || open_flags & libc::O_TMPFILE == libc::O_TMPFILE => Ok(None),
             Effect::Opens(_)
             | Effect::Creates
             | Effect::Links
             | Effect::Removes
             | Effect::Renames
             | Effect::Truncates
-            | Effect::ChangesAttributes => self.prepare_change(node, call, effect, flags, paths),
+            | Effect::ChangesAttributes => self.prepare_change(path_call, paths),
         }
     }
 
     /// Implements [`Tracer::prepare_effect`] for a call that changes files. Changes to the host are reported as leaks.
-    fn prepare_change(
-        &mut self,
-        node: usize,
-        call: &Call,
-        effect: Effect,
-        flags: i32,
-        paths: &[Resolved],
-    ) -> Result<Option<FollowUp>, Errno> {
-        let leaks = self.leaks_of(effect, paths);
-        match self.prepare_private_change(node, call, effect, flags, paths)? {
+    fn prepare_change(&mut self, path_call: &PathCall<'_>, paths: &[Resolved]) -> Result<Option<FollowUp>, Errno> {
+        let leaks = self.leaks_of(path_call.effect, paths);
+        match self.prepare_private_change(path_call, paths)? {
             None if leaks.is_empty() => Ok(None),
             None => Ok(Some(FollowUp::ReportLeaks(leaks))),
             // A call has only one follow-up, so the leaks are reported now, although the call may still fail.
             Some(follow_up) => {
-                self.report_leaks(node, leaks);
+                self.report_leaks(self.threads[path_call.thread].node, leaks);
                 Ok(Some(follow_up))
             }
         }
@@ -71,13 +63,11 @@ impl Tracer {
     /// Like [`Tracer::prepare_effect`], for the part of a call that changes the run's own files.
     fn prepare_private_change(
         &mut self,
-        node: usize,
-        call: &Call,
-        effect: Effect,
-        flags: i32,
+        path_call: &PathCall<'_>,
         paths: &[Resolved],
     ) -> Result<Option<FollowUp>, Errno> {
-        if effect == Effect::ChangesAttributes {
+        // Only a change of a name or a length needs preparation.
+        if path_call.effect == Effect::ChangesAttributes {
             return Ok(None);
         }
         let target = paths.last().expect("the call has a path");
@@ -89,20 +79,34 @@ impl Tracer {
             }
             return Ok(None);
         }
+        self.prepare_name_or_length(path_call, paths, private)
+    }
 
+    /// Prepares for a call that may create, remove, rename or truncate a file of the run. `private` is the private form
+    /// of the last of `paths`.
+    fn prepare_name_or_length(
+        &mut self,
+        path_call: &PathCall<'_>,
+        paths: &[Resolved],
+        private: PathBuf,
+    ) -> Result<Option<FollowUp>, Errno> {
+        let PathCall { thread, call, effect, open_flags, .. } = *path_call;
+        let node = self.threads[thread].node;
         let is_new = !exists(&self.sandbox.for_tracer(&private));
         match effect {
-            Effect::Opens(_) if is_new && flags & libc::O_CREAT != 0 => {
+            Effect::Opens(_) if is_new && open_flags & libc::O_CREAT != 0 => {
                 self.prepare_name_change(node, Change::Create(private))
             }
-            Effect::Opens(_) if !is_new && flags & libc::O_TRUNC != 0 => self.prepare_truncation(node, &private, 0),
+            Effect::Opens(_) if !is_new && open_flags & libc::O_TRUNC != 0 => {
+                self.prepare_truncation(node, &private, 0)
+            }
             Effect::Truncates => {
                 let [_, length, ..] = call.arguments;
                 self.prepare_truncation(node, &private, length)
             }
             Effect::Creates | Effect::Links if is_new => self.prepare_name_change(node, Change::Create(private)),
             Effect::Removes if !is_new => self.prepare_name_change(node, Change::Remove(private)),
-            Effect::Renames => match self.change_by_rename(call, &paths[0], target, private) {
+            Effect::Renames => match self.change_by_rename(call, paths, private) {
                 Some(change) => self.prepare_name_change(node, change),
                 None => Ok(None),
             },
@@ -119,9 +123,10 @@ impl Tracer {
         }
     }
 
-    /// Describes a rename to `target`, whose private path is `to`. Returns `None` if the call changes nothing, or if
-    /// the source is a file of the host.
-    fn change_by_rename(&self, call: &Call, source: &Resolved, target: &Resolved, to: PathBuf) -> Option<Change> {
+    /// Describes a rename whose target has the private path `to`. Returns `None` if the call changes nothing, or if the
+    /// source is a file of the host.
+    fn change_by_rename(&self, call: &Call, paths: &[Resolved], to: PathBuf) -> Option<Change> {
+        let [source, target] = paths else { unreachable!("a rename has two paths") };
         if self.is_same_file(source, target) {
             return None;
         }

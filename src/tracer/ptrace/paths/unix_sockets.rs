@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 
-use super::{Given, ReplacedArgument, Usage};
+use super::{Given, ReplacedArgument, UnresolvedPath, Usage};
 use crate::ptrace::Tracer;
 use crate::ptrace::file_calls::FollowUp;
 use crate::ptrace::path_calls::Effect;
@@ -53,9 +53,9 @@ impl Tracer {
     }
 
     fn resolve_socket_path(&mut self, thread: ThreadId, given: &Given, usage: Usage) -> Resolved {
-        let path = given.normalized();
-        let redirect = self.sandbox.redirected(self.threads[thread].node, &path);
-        self.resolve_path(thread, given, path, redirect, usage)
+        let normalized = given.normalized();
+        let redirect = self.sandbox.redirected(self.threads[thread].node, &normalized);
+        self.resolve_path(thread, UnresolvedPath { given, normalized, redirect }, usage)
     }
 
     /// Lets `bind` or `connect` run. If the socket's path is redirected, the call gets a new address and length.
@@ -83,7 +83,9 @@ impl Tracer {
     fn given_socket_path(&self, thread: ThreadId, address: u64, length: u64) -> Option<Given> {
         let mut bytes = vec![0; (length as usize).min(UNIX_ADDRESS_BYTES)];
         self.processes[self.threads[thread].process].memory.read_into(address, &mut bytes).ok()?;
-        let path = bytes.strip_prefix(&UNIX_FAMILY)?.split(|byte| *byte == 0).next()?;
+        let sun_path = bytes.strip_prefix(&UNIX_FAMILY)?;
+        // The path ends at the first NUL, if any. An abstract name starts with one.
+        let path = sun_path.split(|byte| *byte == 0).next()?;
         if path.is_empty() {
             return None;
         }

@@ -4,7 +4,7 @@ use std::io;
 
 use libc::pid_t;
 
-use super::{EXAMINED_CODE_BYTES, Function, Registers};
+use super::{EXAMINED_CODE_BYTES, Function, InstructionStart, Registers};
 use crate::ptrace::memory::Memory;
 use crate::ptrace::system;
 
@@ -89,7 +89,7 @@ pub(in crate::ptrace) const GETRANDOM_STUB: &[u8] = &[];
 pub(in crate::ptrace) enum RandomInstruction {}
 
 impl RandomInstruction {
-    pub(in crate::ptrace) fn find(_: &[u8]) -> impl Iterator<Item = (usize, Option<usize>)> {
+    pub(in crate::ptrace) fn find(_: &[u8]) -> impl Iterator<Item = InstructionStart> {
         std::iter::empty()
     }
 
@@ -262,9 +262,10 @@ impl Function {
     /// Returns the replacement code for a function at `offset`, given the offset of [`read_clock`].
     pub(in crate::ptrace) fn code(self, offset: i32, read_clock: i32) -> Vec<u8> {
         match self {
-            // The distance is counted in instructions, from the branch, which comes one instruction after `offset`.
             Self::ReadClock => {
-                let distance = (((read_clock - offset) >> INSTRUCTION_BYTES.ilog2()) - 1).cast_unsigned();
+                let instructions_ahead = (read_clock - offset) >> INSTRUCTION_BYTES.ilog2();
+                // The distance counts from the branch, which is the function's second instruction.
+                let distance = (instructions_ahead - 1).cast_unsigned();
                 code(&[BEGIN, BRANCH | (distance & BRANCH_DISTANCE_MASK)])
             }
             // mov w8, number; svc #0; ret

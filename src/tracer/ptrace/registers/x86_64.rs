@@ -4,7 +4,7 @@ use std::io;
 
 use libc::pid_t;
 
-use super::{EXAMINED_CODE_BYTES, Function, Registers};
+use super::{EXAMINED_CODE_BYTES, Function, InstructionStart, Registers};
 use crate::ptrace::memory::Memory;
 
 pub(in crate::ptrace) use libc as calls;
@@ -107,6 +107,18 @@ const NOP: u8 = 0x90;
 /// The number of bytes by which a push moves the stack pointer.
 const STACK_SLOT_BYTES: u64 = 8;
 
+/// Returns the start of the `RDRAND` or `RDSEED` whose opcode is at `opcode_offset`.
+fn start_before_opcode(code: &[u8], opcode_offset: usize) -> InstructionStart {
+    let prefix_length = match code[..opcode_offset] {
+        [.., OPERAND_SIZE_PREFIX, REX_B] => 2,
+        [.., OPERAND_SIZE_PREFIX | REX_B | REX_W | REX_WB] => 1,
+        _ => return InstructionStart { likely: opcode_offset, alternative: None },
+    };
+    let likely = opcode_offset - prefix_length;
+    // A byte that looks like a prefix may really be the end of the previous instruction.
+    InstructionStart { likely, alternative: Some(likely + 1) }
+}
+
 /// Returns whether the bytes at `offset` look like the displacement of a call or a jump to a place within `code`.
 fn is_displacement(code: &[u8], offset: usize) -> bool {
     let (before, rest) = code.split_at(offset);
@@ -129,26 +141,15 @@ pub(in crate::ptrace) struct RandomInstruction {
 }
 
 impl RandomInstruction {
-    /// Finds the byte sequences in `code` that look like `RDRAND` or `RDSEED`. For each, returns the offset at which
-    /// the instruction most likely starts, and possibly an alternative offset.
-    ///
-    /// A byte that looks like a prefix may really be the end of the previous instruction. So a match with a prefix has
-    /// an alternative, which is one byte later.
-    pub(in crate::ptrace) fn find(code: &[u8]) -> impl Iterator<Item = (usize, Option<usize>)> {
+    /// Finds the byte sequences in `code` that look like `RDRAND` or `RDSEED`.
+    pub(in crate::ptrace) fn find(code: &[u8]) -> impl Iterator<Item = InstructionStart> {
         memchr::memmem::find_iter(code, &RANDOM_OPCODE).filter_map(move |offset| {
             let modrm = *code.get(offset + RANDOM_OPCODE.len())?;
             // The same bytes often occur in the displacement of a call or jump.
             if modrm < MIN_RANDOM_MODRM || is_displacement(code, offset) {
                 return None;
             }
-
-            let prefix_length = match code[..offset] {
-                [.., OPERAND_SIZE_PREFIX, REX_B] => 2,
-                [.., OPERAND_SIZE_PREFIX | REX_B | REX_W | REX_WB] => 1,
-                _ => return Some((offset, None)),
-            };
-            let start = offset - prefix_length;
-            Some((start, Some(start + 1)))
+            Some(start_before_opcode(code, offset))
         })
     }
 
@@ -252,11 +253,16 @@ const RDTSCP: [u8; 3] = [0x0f, 0x01, 0xf9];
 impl CycleCounter {
     /// Decodes the instruction at `address`, if it reads the cycle counter.
     pub(in crate::ptrace) fn at(memory: &Memory, address: u64) -> Option<Self> {
-        match memory.read(address).ok()? {
-            RDTSC => Some(Self::Rdtsc),
-            start if RDTSCP.starts_with(&start) && memory.read(address).ok()? == RDTSCP => Some(Self::Rdtscp),
-            _ => None,
+        // The shorter instruction is read first, because it may lie at the end of the mapped memory.
+        let start: [u8; RDTSC.len()] = memory.read(address).ok()?;
+        if start == RDTSC {
+            return Some(Self::Rdtsc);
         }
+        if !RDTSCP.starts_with(&start) {
+            return None;
+        }
+        let whole: [u8; RDTSCP.len()] = memory.read(address).ok()?;
+        if whole == RDTSCP { Some(Self::Rdtscp) } else { None }
     }
 
     /// Applies the instruction's effect to `registers`.
@@ -352,40 +358,34 @@ pub(in crate::ptrace) fn budgeted(page: u64) -> Vec<u8> {
     let page = page.to_le_bytes();
     // The jump distances assume this layout, in bytes: `COPY_TIME` starts at 33, its label `system` is at 63, and
     // `getcpu` is at 72 (`GET_CPU`). The bit mask selects the same clocks as in `read_clock`.
-    let parts: [&[u8]; 7] = [
-        &[
-            0x83, 0xff, 0x07, // cmp edi, 7
-            0x77, 0x3a, // ja system
-            0xb8, 0xf3, 0x00, 0x00, 0x00, // mov eax, 11110011b
-            0x0f, 0xa3, 0xf8, // bt eax, edi
-            0x73, 0x30, // jnc system
-            0x48, 0xb8, // mov rax, page
-        ],
-        &page,
-        &[
-            0xff, 0x08, // dec dword [rax]
-            0x78, 0x22, // js system
-            0x48, 0x83, 0xc0, 0x08, // add rax, 8
-        ],
-        COPY_TIME,
-        &[
-            0x90, // nop
-            0x31, 0xc0, // getcpu: xor eax, eax
-            0x48, 0x85, 0xff, // test rdi, rdi
-            0x74, 0x02, // je node
-            0x89, 0x07, // mov [rdi], eax
-            0x48, 0x85, 0xf6, // node: test rsi, rsi
-            0x74, 0x02, // je count
-            0x89, 0x06, // mov [rsi], eax
-            0x48, 0xba, // count: mov rdx, page
-        ],
-        &page,
-        &[
-            0xff, 0x0a, // dec dword [rdx]
-            0xc3, // ret
-        ],
+    let check_clock = [
+        0x83, 0xff, 0x07, // cmp edi, 7
+        0x77, 0x3a, // ja system
+        0xb8, 0xf3, 0x00, 0x00, 0x00, // mov eax, 11110011b
+        0x0f, 0xa3, 0xf8, // bt eax, edi
+        0x73, 0x30, // jnc system
+        0x48, 0xb8, // mov rax, page
     ];
-    parts.concat()
+    let spend_budget = [
+        0xff, 0x08, // dec dword [rax]
+        0x78, 0x22, // js system
+        0x48, 0x83, 0xc0, 0x08, // add rax, 8
+    ];
+    let get_cpu = [
+        0x31, 0xc0, // getcpu: xor eax, eax
+        0x48, 0x85, 0xff, // test rdi, rdi
+        0x74, 0x02, // je node
+        0x89, 0x07, // mov [rdi], eax
+        0x48, 0x85, 0xf6, // node: test rsi, rsi
+        0x74, 0x02, // je count
+        0x89, 0x06, // mov [rsi], eax
+        0x48, 0xba, // count: mov rdx, page
+    ];
+    let count_get_cpu = [
+        0xff, 0x0a, // dec dword [rdx]
+        0xc3, // ret
+    ];
+    [&check_clock[..], &page, &spend_budget, COPY_TIME, &[NOP], &get_cpu, &page, &count_get_cpu].concat()
 }
 
 #[cfg(test)]
@@ -401,7 +401,7 @@ mod tests {
             ([0x66, 0x41, 0x0f, 0xc7, 0xf1], R9, 16, 5),
         ] {
             assert_eq!(RandomInstruction::decode(bytes), Some(RandomInstruction { register, bits, length }));
-            assert!(matches!(RandomInstruction::find(&bytes).next(), Some((0, _))));
+            assert!(matches!(RandomInstruction::find(&bytes).next(), Some(InstructionStart { likely: 0, .. })));
         }
         assert_eq!(RandomInstruction::decode([0x0f, 0xc7, 0x08, NOP, NOP]), None, "cmpxchg8b");
     }

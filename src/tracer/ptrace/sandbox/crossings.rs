@@ -50,6 +50,18 @@ struct StagedName {
     on_host: PathBuf,
 }
 
+impl StagedName {
+    /// Moves the file `host` through this name to `target` in the overlay. If that fails, the file is put back.
+    fn rename_in(&self, host: &Path, target: &Path, flags: RenameFlags) -> io::Result<()> {
+        fs::rename(host, &self.on_host)?;
+        let renamed = rename(&self.in_overlay, target, flags);
+        if renamed.is_err() {
+            fs::rename(&self.on_host, host).ok();
+        }
+        renamed
+    }
+}
+
 /// Identifies a file. The time of its creation tells it from a later file with the same inode number.
 type Identity = (u64, u64, Option<SystemTime>);
 
@@ -98,35 +110,48 @@ impl HostFiles {
         Ok(path)
     }
 
-    /// Copies a borrowed file or folder that belongs at `origin`. A file that a program may have open for writing gets
-    /// a hard link instead, and so does a file that cannot be copied.
+    /// Copies a borrowed file or folder that belongs at `origin`.
     fn copy_tree(&mut self, from: &Path, to: &Path, origin: &Path) -> io::Result<()> {
         let status = fs::symlink_metadata(from)?;
-        if status.is_dir() {
-            fs::create_dir(to)?;
-            for entry in fs::read_dir(from)? {
-                let name = entry?.file_name();
-                self.copy_tree(&from.join(&name), &to.join(&name), &origin.join(&name))?;
-            }
-            // An ordinary user may not be allowed to keep the owner, so a failure is ignored.
-            lchown(to, Some(status.uid()), Some(status.gid())).ok();
-            return fs::set_permissions(to, status.permissions());
+        if !status.is_dir() {
+            return self.copy_or_link(from, to, origin, &status);
         }
 
-        let may_be_open = self.changed.contains_key(&identity(&status));
-        if !may_be_open && copy_file(from, to).is_ok() {
-            // Keep the owner, because a program that root has started may have switched to that user.
-            if rustix::process::geteuid().is_root() {
-                lchown(to, Some(status.uid()), Some(status.gid())).ok();
+        fs::create_dir(to)?;
+        for entry in fs::read_dir(from)? {
+            let name = entry?.file_name();
+            self.copy_tree(&from.join(&name), &to.join(&name), &origin.join(&name))?;
+        }
+        // An ordinary user may not be allowed to keep the owner, so a failure is ignored.
+        lchown(to, Some(status.uid()), Some(status.gid())).ok();
+        fs::set_permissions(to, status.permissions())
+    }
+
+    /// Copies a borrowed file that belongs at `origin`. A file that a program may have open for writing gets a hard
+    /// link instead, and so does a file that cannot be copied.
+    fn copy_or_link(&mut self, from: &Path, to: &Path, origin: &Path, status: &Metadata) -> io::Result<()> {
+        let may_be_open = self.changed.contains_key(&identity(status));
+        if !may_be_open {
+            let copied = copy_with_owner(from, to, status);
+            if copied.is_ok() {
+                return Ok(());
             }
-            return Ok(());
         }
 
         // Fall back to a hard link. A failed copy may have left a file in its place.
         fs::remove_file(to).ok();
-        self.linked.insert(identity(&status), origin.to_owned());
+        self.linked.insert(identity(status), origin.to_owned());
         fs::hard_link(from, to)
     }
+}
+
+/// Copies a file. Root also tries to keep the owner in `status`, because a program may have switched to that user.
+fn copy_with_owner(from: &Path, to: &Path, status: &Metadata) -> io::Result<()> {
+    copy_file(from, to)?;
+    if rustix::process::geteuid().is_root() {
+        lchown(to, Some(status.uid()), Some(status.gid())).ok();
+    }
+    Ok(())
 }
 
 /// Copies a symbolic link, or a regular file with its permissions and its modification time.
@@ -175,17 +200,7 @@ impl Sandbox {
 
     /// Returns whether the tracer has to carry out a call from one place to another, in place of the kernel.
     pub(in crate::ptrace) fn must_cross(&self, from: Place<'_>, to: Place<'_>) -> bool {
-        let crosses = match (from, to) {
-            (Place::Private(_), Place::Private(_)) => false,
-            (Place::Host(from), Place::Host(to)) => self.is_exposed(from) != self.is_exposed(to),
-            // The kernel refuses to leave a node's `/dev/shm`, as it does on the host.
-            (Place::Private(private), Place::Host(_)) | (Place::Host(_), Place::Private(private)) => {
-                let is_in_dev_shm = self.has_namespaces() && private.starts_with(MEMORY);
-                let contains_tracer_files = Path::new(SYSTEM).starts_with(private);
-                !is_in_dev_shm && !contains_tracer_files
-            }
-        };
-        if !crosses {
+        if !self.is_crossing(from, to) {
             return false;
         }
 
@@ -196,10 +211,26 @@ impl Sandbox {
         }
     }
 
+    /// Returns whether the sandbox separates two places between which a program may move files.
+    fn is_crossing(&self, from: Place<'_>, to: Place<'_>) -> bool {
+        match (from, to) {
+            (Place::Private(_), Place::Private(_)) => false,
+            (Place::Host(from), Place::Host(to)) => self.is_exposed(from) != self.is_exposed(to),
+            // The kernel refuses to leave a node's `/dev/shm`, as it does on the host.
+            (Place::Private(private), Place::Host(_)) | (Place::Host(_), Place::Private(private)) => {
+                let is_in_dev_shm = self.has_namespaces() && private.starts_with(MEMORY);
+                let contains_tracer_files = Path::new(SYSTEM).starts_with(private);
+                !is_in_dev_shm && !contains_tracer_files
+            }
+        }
+    }
+
     /// Returns whether a file of the host is on the file system of `/tmp`, whereas the run's files are not.
     pub(in crate::ptrace) fn is_stored_apart_from(&self, host: &Path) -> bool {
-        let [host, tmp, tree] = [host.parent().unwrap_or(host), TMP.as_ref(), &self.tree].map(device);
-        host == tmp && tmp != tree
+        let host_device = device(host.parent().unwrap_or(host));
+        let tmp_device = device(TMP.as_ref());
+        let run_device = device(&self.tree);
+        host_device == tmp_device && tmp_device != run_device
     }
 
     /// Carries out a call for which [`Sandbox::must_cross`] holds. Returns whether it has borrowed a file of the user.
@@ -211,11 +242,12 @@ impl Sandbox {
         use Crossing::{Link, Rename};
         use Place::{Host, Private};
 
+        let mut has_borrowed = false;
         match (call, from, to) {
             // Only a rename that moves a file of the host into the run can borrow it.
-            (Rename(flags), Host(host), Private(private)) => return self.move_in(host, private, flags),
+            (Rename(flags), Host(host), Private(private)) => has_borrowed = self.move_in(host, private, flags)?,
             (Rename(flags), Private(private), Host(host)) if flags.contains(RenameFlags::EXCHANGE) => {
-                return self.move_in(host, private, flags);
+                has_borrowed = self.move_in(host, private, flags)?;
             }
 
             (Rename(flags), Private(private), Host(host)) => self.move_out(private, host, flags)?,
@@ -225,7 +257,7 @@ impl Sandbox {
             (Link, Host(from), Host(to)) => fs::hard_link(from, to)?,
             (_, Private(_), Private(_)) => unreachable!("the kernel renames within the run's files"),
         }
-        Ok(false)
+        Ok(has_borrowed)
     }
 
     /// Returns a new name for a file on its way to or from `host`. Fails if `host` is on another file system.
@@ -242,7 +274,9 @@ impl Sandbox {
     fn link_in(&mut self, host: &Path, private: &Path) -> io::Result<()> {
         let staged = self.stage(host)?;
         fs::hard_link(host, &staged.on_host)?;
-        self.host_files.linked.insert(identity(&fs::symlink_metadata(host)?), host.to_owned());
+        let status = fs::symlink_metadata(host)?;
+        self.host_files.linked.insert(identity(&status), host.to_owned());
+
         let renamed = rename(&staged.in_overlay, &self.for_tracer(private), RenameFlags::NOREPLACE);
         if renamed.is_err() {
             fs::remove_file(&staged.in_overlay).ok();
@@ -266,7 +300,14 @@ impl Sandbox {
     fn move_in(&mut self, host: &Path, private: &Path, flags: RenameFlags) -> io::Result<bool> {
         let staged = self.stage(host)?;
         let target = self.for_tracer(private);
-        let is_borrowed = self.take(host, &staged.on_host, || rename(&staged.in_overlay, &target, flags))?;
+        // The run's files are deleted when it ends, so a file of the user must stay outside them.
+        let is_borrowed = !self.host_files.is_created(host);
+        if is_borrowed {
+            self.borrow_in(host, &staged, &target, flags)?;
+        } else {
+            staged.rename_in(host, &target, flags)?;
+        }
+
         if flags.contains(RenameFlags::EXCHANGE) {
             // The staged name now holds the file that was private.
             fs::rename(&staged.on_host, host)?;
@@ -288,29 +329,16 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Moves the host's file `host` to `staged`, and calls `finish` to move it on from there. If `finish` fails, the
-    /// file is put back.
-    ///
-    /// Returns true if the file was borrowed: `staged` is then a copy, and the original is set aside until the run
-    /// ends. Returns false for a file that the run has created itself, which is simply moved.
-    fn take(&mut self, host: &Path, staged: &Path, finish: impl FnOnce() -> io::Result<()>) -> io::Result<bool> {
-        let files = &mut self.host_files;
-        if files.is_created(host) {
-            fs::rename(host, staged)?;
-            if let Err(error) = finish() {
-                fs::rename(staged, host).ok();
-                return Err(error);
-            }
-            return Ok(false);
-        }
-
-        // The run's files are deleted when it ends, so the user's original must stay outside them.
-        let original = files.borrow_file(host)?;
-        if let Err(error) = files.copy_tree(&original, staged, host).and_then(|()| finish()) {
+    /// Sets the user's file `host` aside until the run ends, and renames a copy of it to `target` in the overlay. If
+    /// that fails, the file is put back.
+    fn borrow_in(&mut self, host: &Path, staged: &StagedName, target: &Path, flags: RenameFlags) -> io::Result<()> {
+        let original = self.host_files.borrow_file(host)?;
+        let copied = self.host_files.copy_tree(&original, &staged.on_host, host);
+        let renamed = copied.and_then(|()| rename(&staged.in_overlay, target, flags));
+        if renamed.is_err() {
             fs::rename(&original, host).ok();
-            return Err(error);
         }
-        Ok(true)
+        renamed
     }
 }
 
