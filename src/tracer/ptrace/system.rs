@@ -101,7 +101,7 @@ const OPTIONS: c_int = libc::PTRACE_O_TRACESYSGOOD
     | libc::PTRACE_O_EXITKILL;
 
 /// The `prctl` arguments that make reading the cycle counter raise `SIGSEGV`.
-const PR_SET_TSC: c_int = 26;
+pub(super) const PR_SET_TSC: c_int = 26;
 const PR_TSC_SIGSEGV: c_int = 2;
 
 /// Sets up a command so that the spawning thread traces its process, with a seccomp filter, without address
@@ -114,26 +114,39 @@ pub(super) fn trace_on_spawn(command: &mut Command, filter: &'static [sock_filte
 /// Makes the current process a tracee with fixed addresses, a trapped cycle counter and this seccomp filter. Runs in
 /// the child between fork and exec.
 fn set_up_tracee(filter: &'static [sock_filter]) -> io::Result<()> {
-    let length = u16::try_from(filter.len()).map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))?;
-    let program = sock_fprog { len: length, filter: filter.as_ptr().cast_mut() };
     unblock_signal(libc::SIGCHLD);
-    // SAFETY: only the last call takes a pointer. It points to `program`, which outlives the call and is only read.
+    // SAFETY: no pointers.
     unsafe {
         check(libc::ptrace(libc::PTRACE_TRACEME))?;
         // The program gets only stdin, stdout and stderr. This fails before Linux 5.11, which is ignored.
         libc::syscall(libc::SYS_close_range, libc::STDERR_FILENO + 1, c_int::MAX, libc::CLOSE_RANGE_CLOEXEC);
         // Some containers forbid this. The tracer detects that later with `has_fixed_addresses`.
         libc::personality(libc::ADDR_NO_RANDOMIZE as c_ulong);
-        match check(c_long::from(libc::prctl(PR_SET_TSC, PR_TSC_SIGSEGV))) {
-            // On ARM64, trapping the cycle counter requires Linux 6.12 or later.
-            Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
-            Err(error) => return Err(error),
-            Ok(_) => {}
-        }
+    }
+    trap_cycle_counter()?;
+    install_filter(filter)
+}
 
+/// Makes reading the cycle counter raise `SIGSEGV` in the current thread. Runs between fork and exec.
+fn trap_cycle_counter() -> io::Result<()> {
+    // SAFETY: no pointers.
+    let result = check(unsafe { libc::prctl(PR_SET_TSC, PR_TSC_SIGSEGV) }.into());
+    match result {
+        // On ARM64, trapping the cycle counter requires Linux 6.12 or later.
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ok(()),
+        _ => result.map(drop),
+    }
+}
+
+/// Installs a seccomp filter in the current thread. Runs between fork and exec.
+fn install_filter(filter: &[sock_filter]) -> io::Result<()> {
+    let length = u16::try_from(filter.len()).map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))?;
+    let program = sock_fprog { len: length, filter: filter.as_ptr().cast_mut() };
+    let flags = libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+    // SAFETY: `program` and the filter to which it points outlive the call, and are only read.
+    unsafe {
         // An ordinary user needs this to install a filter.
-        check(c_long::from(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)))?;
-        let flags = libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+        check(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0).into())?;
         check(libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program))?;
     }
     Ok(())
@@ -166,6 +179,7 @@ pub(super) fn user_time(pid: pid_t) -> Option<std::time::Duration> {
     /// The low bits of a process's clock ID that select its user time (`CPUCLOCK_VIRT` in the kernel).
     const USER_TIME: libc::clockid_t = 1;
 
+    // The ID of a CPU clock is the complement of the PID, followed by the kind of clock.
     let clock = (!pid << CLOCK_KIND_BITS) | USER_TIME;
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the kernel writes one `timespec` to `time`.
@@ -173,7 +187,9 @@ pub(super) fn user_time(pid: pid_t) -> Option<std::time::Duration> {
     if result != 0 {
         return None;
     }
-    Some(std::time::Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
+    let seconds = time.tv_sec.try_into().ok()?;
+    let nanos = time.tv_nsec.try_into().ok()?;
+    Some(std::time::Duration::new(seconds, nanos))
 }
 
 /// Makes a ptrace request whose data is an integer.

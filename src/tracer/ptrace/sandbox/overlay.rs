@@ -85,16 +85,12 @@ impl Sandbox {
     /// Fails if a folder cannot be made movable.
     pub(in crate::ptrace) fn allow_change(&mut self, private: &Path, need: Need) -> io::Result<()> {
         // Only a path that the overlay shares with the host's `/tmp` can be hard to change.
-        let Some(top_entry) = private.iter().next() else { return Ok(()) };
-        let is_shared_with_host = self.has_namespaces() && exists(&Path::new(TMP).join(top_entry));
-        if !is_shared_with_host {
+        if !self.is_shared_with_host(private) {
             return Ok(());
         }
 
         // The overlay would have to copy the folders above the path, so the outermost foreign one is exposed.
-        let folders = private.ancestors().skip(1).filter(|folder| !folder.as_os_str().is_empty());
-        let outermost_foreign = folders.filter(|folder| self.foreign_status(folder).is_some()).last();
-        if let Some(folder) = outermost_foreign {
+        if let Some(folder) = self.outermost_foreign_folder(private) {
             self.expose(folder);
             return Ok(());
         }
@@ -105,6 +101,18 @@ impl Sandbox {
             (Need::Name, _) | (_, None) => {}
         }
         Ok(())
+    }
+
+    /// Returns whether the run has an overlay, and the first component of a path exists in the host's `/tmp` too.
+    fn is_shared_with_host(&self, private: &Path) -> bool {
+        let Some(top_entry) = private.iter().next() else { return false };
+        self.has_namespaces() && exists(&Path::new(TMP).join(top_entry))
+    }
+
+    /// Returns the outermost of the folders above a path that have another owner or group.
+    fn outermost_foreign_folder<'a>(&self, private: &'a Path) -> Option<&'a Path> {
+        let folders = private.ancestors().skip(1).filter(|folder| !folder.as_os_str().is_empty());
+        folders.filter(|folder| self.foreign_status(folder).is_some()).last()
     }
 
     /// Prepares a change to a file of another owner or group, which the overlay cannot copy from the host.
@@ -124,7 +132,8 @@ impl Sandbox {
         if !is_allowed {
             return;
         }
-        if self.copy_up(private).is_err() {
+        let copied = self.copy_up(private);
+        if copied.is_err() {
             self.expose(private);
         }
     }
@@ -162,17 +171,19 @@ impl Sandbox {
         if !is_folder || contains_tracer_files {
             return Ok(());
         }
-        if !self.can_empty(private) {
-            if self.is_written(private) {
-                return Err(io::Error::other(
-                    "the test has changed it, and it contains files of another user or group",
-                ));
-            }
-            self.expose(private);
-            return Ok(());
-        }
 
-        // Moving the contents away and back leaves a folder that exists only in the overlay.
+        if self.can_empty(private) {
+            self.recreate_in_overlay(private)
+        } else if self.is_written(private) {
+            Err(io::Error::other("the test has changed it, and it contains files of another user or group"))
+        } else {
+            self.expose(private);
+            Ok(())
+        }
+    }
+
+    /// Moves a folder's contents away and back, which leaves a folder that exists only in the overlay.
+    fn recreate_in_overlay(&mut self, private: &Path) -> io::Result<()> {
         let staged = self.new_system_path();
         match self.move_tree(private, &staged) {
             Ok(()) => fs::rename(self.for_tracer(&staged), self.for_tracer(private)),
@@ -192,6 +203,7 @@ impl Sandbox {
     fn can_move_out(&self, folder: &Path, entry: &fs::DirEntry) -> bool {
         let private = folder.join(entry.file_name());
         let foreign_status = self.foreign_status(&private);
+        // An exposed entry lives in the host's `/tmp`, where a move within the overlay would leave it behind.
         if self.is_exposed(&Path::new(TMP).join(&private)) {
             return false;
         }
@@ -199,7 +211,11 @@ impl Sandbox {
             // A foreign entry has to be copied, which works only for a readable file or a link.
             Some(status) if status.is_file() => rustix::fs::access(entry.path(), Access::READ_OK).is_ok(),
             Some(status) => status.is_symlink(),
-            None => entry.file_type().is_ok_and(|kind| !kind.is_dir() || self.can_empty(&private)),
+            None => match entry.file_type() {
+                Ok(kind) if kind.is_dir() => self.can_empty(&private),
+                Ok(_) => true,
+                Err(_) => false,
+            },
         }
     }
 
@@ -217,6 +233,7 @@ impl Sandbox {
                 fs::set_permissions(&source, Permissions::from_mode(status.mode() | libc::S_IWUSR))?;
                 self.move_entries(from, to, status.mode())
             }
+            // The overlay cannot rename a folder that the host has too.
             Err(error) if error.kind() == io::ErrorKind::CrossesDevices => self.move_entries(from, to, status.mode()),
             result => result,
         }
@@ -231,7 +248,7 @@ impl Sandbox {
         }
         fs::remove_dir(source)?;
 
-        // The outermost folder stays writable, because `make_movable` still has to move it back.
+        // The outermost folder stays writable, because `recreate_in_overlay` still has to move it back.
         let is_outermost = to.parent() == Some(SYSTEM.as_ref());
         let mode = if is_outermost { mode | libc::S_IWUSR } else { mode };
         fs::set_permissions(target, Permissions::from_mode(mode))

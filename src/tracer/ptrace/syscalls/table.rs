@@ -17,6 +17,7 @@ use crate::ptrace::path_calls::{
     RELATIVE_FLAGS_2, RELATIVE_FLAGS_3, RELATIVE_FLAGS_4, RELATIVE_ITSELF, SECOND, TARGET_AND_RELATIVE,
     TARGET_AND_SECOND,
 };
+use crate::ptrace::system::PR_SET_TSC;
 use crate::ptrace::{Tracer, pids};
 
 const HOST_FILES: &str = "It works on the real file system, without regard to the test's private files or its disks.";
@@ -52,10 +53,9 @@ const CPU_CLOCK: Trap = Trap::If(&[&[Test::HasAny(0, i32::MIN)]]);
 const WITH_TIMEOUT: Trap = Trap::If(&[&[Test::IsNotNull(3)]]);
 const UNUSUAL_CLONE: Trap = Trap::If(&[&[Test::HasAny(0, UNUSUAL_CLONE_FLAGS)]]);
 const UNUSUAL_PRCTL: Trap = Trap::If(&[
-    &[Test::Is(0, &[PR_SET_TSC]), Test::Is(1, &[PR_TSC_ENABLE])],
+    &[Test::Is(0, &[PR_SET_TSC as u32]), Test::Is(1, &[PR_TSC_ENABLE])],
     &[Test::Is(0, &[libc::PR_SET_SECCOMP as u32, libc::PR_SET_CHILD_SUBREAPER as u32])],
 ]);
-const PR_SET_TSC: u32 = 26;
 const PR_TSC_ENABLE: u32 = 1;
 const RANDOMIZES_ADDRESSES: Trap = Trap::If(&[&[Test::Lacks(0, libc::ADDR_NO_RANDOMIZE)]]);
 const SHARED_AND_WRITABLE: Trap = Trap::If(&[&[Test::HasAny(3, libc::MAP_SHARED), Test::HasAny(2, libc::PROT_WRITE)]]);

@@ -9,7 +9,7 @@ use std::ffi::{CStr, CString};
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt as _;
@@ -54,6 +54,14 @@ impl IpcNamespace {
     }
 }
 
+/// The existing namespaces that a node's process joins.
+#[derive(Clone, Copy)]
+struct NamespaceFds {
+    user: Option<RawFd>,
+    mounts: RawFd,
+    ipc: Option<RawFd>,
+}
+
 /// The contents of `uid_map` and `gid_map` for a new user namespace.
 struct IdMaps {
     user: String,
@@ -92,7 +100,7 @@ impl Namespaces {
         // The command serves only to fork, so its program does not matter.
         let mut command = Command::new("/");
         command.current_dir(folder);
-        // SAFETY: see the module's comment.
+        // SAFETY: between fork and exec the closure makes system calls only; it neither allocates nor locks.
         unsafe { command.pre_exec(move || set_up_run(maps.as_ref(), &theirs)) };
         let failure = command.spawn().expect_err("the child ends before it executes a program");
 
@@ -126,15 +134,16 @@ impl Namespaces {
         let work = c_path(work);
         let memory = memory.map(c_path);
 
-        // The user namespace comes first, because it grants the right to enter the others.
-        let user = self.user.as_ref().map(OwnedFd::as_raw_fd);
-        let existing = [user, Some(self.mounts.as_raw_fd()), ipc.map(|IpcNamespace(file)| file.as_raw_fd())];
-        let new = libc::CLONE_NEWNS | if ipc.is_none() { libc::CLONE_NEWIPC } else { 0 };
+        let namespaces = NamespaceFds {
+            user: self.user.as_ref().map(OwnedFd::as_raw_fd),
+            mounts: self.mounts.as_raw_fd(),
+            ipc: ipc.map(|IpcNamespace(file)| file.as_raw_fd()),
+        };
         move |command| {
             let work = work.clone();
             let memory = memory.clone();
-            // SAFETY: see the module's comment.
-            unsafe { command.pre_exec(move || set_up_node(existing, new, &work, memory.as_deref())) };
+            // SAFETY: between fork and exec the closure makes system calls only; it neither allocates nor locks.
+            unsafe { command.pre_exec(move || set_up_node(namespaces, &work, memory.as_deref())) };
         }
     }
 }
@@ -154,6 +163,14 @@ fn set_up_run(maps: Option<&IdMaps>, tracer: &UnixDatagram) -> io::Result<()> {
         maps.write()?;
     }
 
+    mount_overlay(is_unprivileged)?;
+    send_handles(tracer)?;
+    Err(io::Error::from_raw_os_error(libc::ECANCELED))
+}
+
+/// Mounts the overlay on `/tmp`. For an ordinary user, also mounts the host's `/tmp` on `HOST_TMP`. Runs between fork
+/// and exec.
+fn mount_overlay(is_unprivileged: bool) -> io::Result<()> {
     // Without this, the mounts could propagate to the host.
     mount_change(c"/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
     let options = if is_unprivileged { UNPRIVILEGED_OVERLAY } else { OVERLAY };
@@ -166,9 +183,7 @@ fn set_up_run(maps: Option<&IdMaps>, tracer: &UnixDatagram) -> io::Result<()> {
         rustix::process::fchdir(host)?;
         mount_bind(c".", HOST_TMP)?;
     }
-
-    send_handles(tracer)?;
-    Err(io::Error::from_raw_os_error(libc::ECANCELED))
+    Ok(())
 }
 
 /// Opens [`HANDLES`] and sends them to the tracer. Runs between fork and exec.
@@ -195,13 +210,19 @@ fn receive_handles(child: &UnixDatagram) -> io::Result<Vec<OwnedFd>> {
     }
 }
 
-/// Enters the `existing` namespaces, and creates the `new` ones.
-fn set_up_node(existing: [Option<c_int>; 3], new: c_int, work: &CStr, memory: Option<&CStr>) -> io::Result<()> {
-    for namespace in existing.into_iter().flatten() {
+/// Joins the `namespaces`, mounts the folder `memory` on `/dev/shm`, and enters the folder `work`. Runs between fork
+/// and exec.
+fn set_up_node(namespaces: NamespaceFds, work: &CStr, memory: Option<&CStr>) -> io::Result<()> {
+    let NamespaceFds { user, mounts, ipc } = namespaces;
+    // The user namespace comes first, because it grants the right to enter the others.
+    for namespace in [user, Some(mounts), ipc].into_iter().flatten() {
         // SAFETY: no pointers.
         check(unsafe { libc::setns(namespace, 0) }.into())?;
     }
-    unshare(new)?;
+
+    // The node gets its own copy of the mounts, and an IPC namespace unless it has one.
+    let new_ipc = if ipc.is_none() { libc::CLONE_NEWIPC } else { 0 };
+    unshare(libc::CLONE_NEWNS | new_ipc)?;
     if let Some(memory) = memory {
         mount_bind(memory, c"/dev/shm")?;
     }
