@@ -10,7 +10,7 @@ use libc::{c_int, pid_t};
 /// The size of both `siginfo_t` and `signalfd_siginfo`, in bytes.
 pub(super) const SIZE: usize = super::system::SIGINFO_BYTES;
 /// The offset added to a reserved `si_code` so that the kernel accepts it.
-pub(super) const CODE_DISGUISE: i32 = -1_000_000;
+const CODE_DISGUISE: i32 = -1_000_000;
 /// `SI_KERNEL`.
 const BY_KERNEL: i32 = 0x80;
 
@@ -73,17 +73,23 @@ impl SignalInfo {
         self
     }
 
-    /// Returns whether the kernel forbids sending this `si_code` to another process.
-    pub(super) fn is_reserved(&self) -> bool {
-        let code = read(&self.0, SIGINFO.code);
-        code >= 0 || code == libc::SI_TKILL
-    }
-
     /// Returns the bytes to send, with the signal number. A reserved code is disguised, so that the kernel accepts it.
     pub(super) fn to_send(self, signal: c_int) -> [u8; SIZE] {
-        let code = read(&self.0, SIGINFO.code);
-        self.with(SIGNAL, signal).with(SIGINFO.code, if self.is_reserved() { code + CODE_DISGUISE } else { code }).0
+        let code = disguise_if_reserved(read(&self.0, SIGINFO.code));
+        self.with(SIGNAL, signal).with(SIGINFO.code, code).0
     }
+}
+
+/// Disguises an `si_code` if the kernel forbids sending it to another process.
+const fn disguise_if_reserved(code: i32) -> i32 {
+    let is_reserved = code >= 0 || code == libc::SI_TKILL;
+    if is_reserved { code + CODE_DISGUISE } else { code }
+}
+
+/// Returns the original of a disguised `si_code`, or `None` if the code is not disguised.
+pub(super) const fn undisguised(code: i32) -> Option<i32> {
+    // Real codes are close to zero, so half of the large negative offset separates the two kinds.
+    if code < CODE_DISGUISE / 2 { Some(code - CODE_DISGUISE) } else { None }
 }
 
 pub(super) fn read(bytes: &[u8; SIZE], offset: usize) -> i32 {

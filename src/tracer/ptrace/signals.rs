@@ -13,7 +13,7 @@ use super::process::{
     Waiting,
 };
 use super::registers::{Call, CycleCounter, calls};
-use super::siginfo::{self, CODE_DISGUISE, Layout, SIGINFO, SIZE, SignalInfo};
+use super::siginfo::{self, Layout, SIGINFO, SIZE, SignalInfo};
 use super::system;
 use super::waits::{self, TimeFormat};
 use super::{Tracer, ignore_no_such_thread};
@@ -67,8 +67,8 @@ impl Tracer {
         if self.is_in_sweeper(thread)? {
             return self.on_sweeper_round(thread);
         }
-        match self.on_trap(thread)? {
-            Some(breakpoint) => self.step(thread, breakpoint),
+        match self.take_hit_breakpoint(thread)? {
+            Some(breakpoint) => self.on_switch_breakpoint(thread, breakpoint),
             None => self.forward_signal(thread, libc::SIGTRAP),
         }
     }
@@ -85,22 +85,7 @@ impl Tracer {
     /// Overwrites the remaining time of an interrupted sleep, which the kernel has computed from the real clock.
     fn correct_remaining_sleep(&self, thread: ThreadId, interrupted: &Parked) -> io::Result<()> {
         let Parked { call, due: Some(due), .. } = interrupted else { return Ok(()) };
-        let address = match call.number {
-            libc::SYS_nanosleep => {
-                let [_, remaining_address, ..] = call.arguments;
-                remaining_address
-            }
-            libc::SYS_clock_nanosleep => {
-                // Only a relative sleep reports the remaining time.
-                let [_, RELATIVE_SLEEP, _, remaining_address, ..] = call.arguments else { return Ok(()) };
-                remaining_address
-            }
-            _ => return Ok(()),
-        };
-        if address == 0 {
-            return Ok(());
-        }
-
+        let Some(address) = remaining_time_address(call) else { return Ok(()) };
         let Thread { process, node, .. } = self.threads[thread];
         let remaining = due.node_time.since(self.node_time(node));
         self.processes[process].memory.write_pair(address, TimeFormat::Timespec.encode(remaining))
@@ -121,29 +106,35 @@ impl Tracer {
     /// delivers the signal. Returns whether any thread was woken.
     pub(super) fn deliver_signals(&mut self, node: usize) -> io::Result<bool> {
         let mut has_woken = false;
-        // A signal to a process wakes only one thread. `wake` adds such signals to the set `taken_signals`, which is
-        // reset for each process. This relies on `threads_of` grouping the threads by process.
+        // A signal to a process wakes only one of its threads, which `threads_of` lists together.
         let mut current_process = None;
-        let mut taken_signals = 0;
+        let mut claimed_signals = 0;
         for thread in self.threads_of(node) {
-            let Thread { process, state: ThreadState::Parked(parked), .. } = &self.threads[thread] else { continue };
-            if current_process != Some(*process) {
-                current_process = Some(*process);
-                taken_signals = 0;
+            let process = self.threads[thread].process;
+            if current_process != Some(process) {
+                current_process = Some(process);
+                claimed_signals = 0;
             }
-
-            let Some(mut signals) = self.signals(thread) else { continue };
-            signals.blocked = parked.mask.unwrap_or(signals.blocked);
-            let awaited = if let Waiting::Signals(set) = parked.waiting { set } else { 0 };
-            if signals.wake(awaited, &mut taken_signals) {
-                // The kernel will interrupt the call. Skip the delay, during which another thread could accept the
-                // signal.
-                self.threads[thread].delay = None;
-                self.threads[thread].interrupted = self.let_run(thread)?;
-                has_woken = true;
-            }
+            has_woken |= self.interrupt_if_signaled(thread, &mut claimed_signals)?;
         }
         Ok(has_woken)
+    }
+
+    /// Wakes a parked thread if a pending signal interrupts its call, and returns whether it did. `claimed_signals`
+    /// collects the signals to the whole process that have woken a thread, and so wake no other.
+    fn interrupt_if_signaled(&mut self, thread: ThreadId, claimed_signals: &mut u64) -> io::Result<bool> {
+        let ThreadState::Parked(parked) = &self.threads[thread].state else { return Ok(false) };
+        let Some(mut signals) = self.signals(thread) else { return Ok(false) };
+        signals.blocked = parked.mask.unwrap_or(signals.blocked);
+        let awaited = if let Waiting::Signals(set) = parked.waiting { set } else { 0 };
+
+        let is_interrupted = signals.wake(awaited, claimed_signals);
+        if is_interrupted {
+            // Skip the delay, during which another thread could accept the signal.
+            self.threads[thread].delay = None;
+            self.threads[thread].interrupted = self.let_run(thread)?;
+        }
+        Ok(is_interrupted)
     }
 
     /// Handles `kill` and related calls. Signals can reach only processes on the same node.
@@ -190,8 +181,7 @@ impl Tracer {
         Some(KillArguments { target, signal: signal as c_int, info_address })
     }
 
-    /// Sends a signal to the processes that the virtual `id` denotes in `kill`. For `SIGKILL`, also releases their
-    /// robust futexes, and reaps all of them except the sender.
+    /// Sends a signal to the processes that the virtual `id` denotes in `kill`.
     fn kill_process(&mut self, sender: ProcessId, id: pid_t, signal: c_int, info: SignalInfo) -> io::Result<()> {
         let targets = self.kill_targets(sender, id);
         if targets.is_empty() {
@@ -204,17 +194,30 @@ impl Tracer {
 
         for target in targets {
             // A signal to a zombie has no effect.
-            if self.processes[target].state != ProcessState::Alive {
-                continue;
+            if self.processes[target].state == ProcessState::Alive {
+                self.signal_target(sender, target, signal, info)?;
             }
-            // The futexes have to be released while the process still has its memory.
-            if signal == libc::SIGKILL {
-                self.release_all_robust_futexes(target);
-            }
-            system::send_signal(self.processes[target].pid, None, signal, &info.to_send(signal))?;
-            if signal == libc::SIGKILL && target != sender {
-                self.reap_process(target)?;
-            }
+        }
+        Ok(())
+    }
+
+    /// Sends a signal to a live process. `SIGKILL` also releases the robust futexes of the process, and reaps it unless
+    /// it is the sender.
+    fn signal_target(
+        &mut self,
+        sender: ProcessId,
+        target: ProcessId,
+        signal: c_int,
+        info: SignalInfo,
+    ) -> io::Result<()> {
+        let kills = signal == libc::SIGKILL;
+        // The futexes have to be released while the process still has its memory.
+        if kills {
+            self.release_all_robust_futexes(target);
+        }
+        system::send_signal(self.processes[target].pid, None, signal, &info.to_send(signal))?;
+        if kills && target != sender {
+            self.reap_process(target)?;
         }
         Ok(())
     }
@@ -259,13 +262,21 @@ impl Tracer {
         // A signal that ends the wait may be pending already.
         self.nodes[node].signaled = true;
 
-        if call.number != libc::SYS_rt_sigtimedwait {
+        let mask = match call.number {
+            libc::SYS_rt_sigtimedwait => {
+                let set = memory.read_u64(set_address)?;
+                return self.await_signal_in_set(thread, set, timeout_address);
+            }
             // `pause` is like `rt_sigsuspend`, but keeps the thread's signal mask.
-            let mask = if call.number == calls::SYS_pause { None } else { Some(memory.read_u64(set_address)?) };
-            return Ok(Decision::Park { waiting: Waiting::Time, due: None, on_timeout: OnTimeout::Run, mask });
-        }
+            calls::SYS_pause => None,
+            _ => Some(memory.read_u64(set_address)?),
+        };
+        Ok(Decision::Park { waiting: Waiting::Time, due: None, on_timeout: OnTimeout::Run, mask })
+    }
 
-        let set = memory.read_u64(set_address)?;
+    /// Handles `rt_sigtimedwait`, which waits for one of the signals in `set`.
+    fn await_signal_in_set(&self, thread: ThreadId, set: u64, timeout_address: u64) -> io::Result<Decision> {
+        let node = self.threads[thread].node;
         let due = self.read_relative_time(thread, timeout_address)?;
         // With a timeout of zero, `rt_sigtimedwait` does not block in the kernel.
         if due == Some(self.node_time(node)) {
@@ -279,24 +290,31 @@ impl Tracer {
 /// Returns the set of signals that can be read from the signalfds among `descriptors`, or from signalfds that they
 /// watch through epoll.
 fn readable_signals(process: &Process, descriptors: &[PollEvent]) -> u64 {
-    let read_fdinfo = |path: String| std::fs::read_to_string(path).unwrap_or_default();
     let mut readable = 0;
     for (descriptor, _) in descriptors {
-        let fdinfo = read_fdinfo(format!("/proc/self/fdinfo/{}", descriptor.as_raw_fd()));
+        let path = format!("/proc/self/fdinfo/{}", descriptor.as_raw_fd());
+        let fdinfo = std::fs::read_to_string(path).unwrap_or_default();
         readable |= signal_set(&fdinfo, "sigmask").unwrap_or(0);
-
-        let watches = fdinfo.lines().filter_map(EpollWatch::parse);
-        for watch in watches.filter(|watch| watch.events & libc::EPOLLIN != 0) {
-            let watched_fdinfo = read_fdinfo(format!("/proc/{}/fdinfo/{}", process.pid, watch.fd));
-            let mut signals = signal_set(&watched_fdinfo, "sigmask").unwrap_or(0);
-            // An edge-triggered watch reports each signal only once.
-            if watch.events & libc::EPOLLET != 0 {
-                signals &= !process.reported;
-            }
-            readable |= signals;
+        for watch in fdinfo.lines().filter_map(EpollWatch::parse) {
+            readable |= watch.reportable_signals(process);
         }
     }
     readable
+}
+
+/// Polls for the `wanted` events, and discards the `SIGCHLD` that each ptrace stop sends to the tracer.
+fn poll_without_own_sigchld(wanted: &[PollEvent]) -> io::Result<bool> {
+    // Tracers on other threads share this process's pending `SIGCHLD`, so only one of them may consume it at a time.
+    static SIGCHLD_LOCK: Mutex<()> = Mutex::new(());
+    let _guard = SIGCHLD_LOCK.lock();
+    while waits::is_ready(wanted)? {
+        // If the tracer had a `SIGCHLD`, that alone may have made a `signalfd` ready, so poll again.
+        let had_sigchld = system::take_signal(libc::SIGCHLD);
+        if !had_sigchld {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Parses the set of signals that a file in `/proc` lists under `key`.
@@ -318,6 +336,18 @@ impl<'a> EpollWatch<'a> {
         let fd = words.next()?;
         let events = u32::from_str_radix(words.nth(1)?, 16).ok()?;
         Some(Self { fd, events: events.cast_signed() })
+    }
+
+    /// Returns the set of signals that the watch would report, which is empty unless it waits to read a `signalfd`.
+    fn reportable_signals(&self, process: &Process) -> u64 {
+        if self.events & libc::EPOLLIN == 0 {
+            return 0;
+        }
+        let fdinfo = std::fs::read_to_string(format!("/proc/{}/fdinfo/{}", process.pid, self.fd)).unwrap_or_default();
+        let signals = signal_set(&fdinfo, "sigmask").unwrap_or(0);
+        // An edge-triggered watch reports each signal only once.
+        let is_edge_triggered = self.events & libc::EPOLLET != 0;
+        if is_edge_triggered { signals & !process.reported } else { signals }
     }
 }
 
@@ -348,7 +378,6 @@ impl Tracer {
     /// signals are therefore looked up separately, and the `SIGCHLD` that each ptrace stop sends to the tracer is
     /// discarded.
     pub(super) fn is_ready(&self, thread: ThreadId, wanted: &[PollEvent]) -> io::Result<bool> {
-        static SIGCHLD_LOCK: Mutex<()> = Mutex::new(());
         let Thread { process, node, .. } = self.threads[thread];
         if !self.nodes[node].reads_signals {
             return waits::is_ready(wanted);
@@ -357,17 +386,7 @@ impl Tracer {
         if pending != 0 && pending & readable_signals(&self.processes[process], wanted) != 0 {
             return Ok(true);
         }
-
-        // Tracers on other threads share this process's pending `SIGCHLD`, so only one of them may consume it at a
-        // time.
-        let _guard = SIGCHLD_LOCK.lock();
-        while waits::is_ready(wanted)? {
-            // If the tracer had a `SIGCHLD`, that alone may have made a `signalfd` ready, so poll again.
-            if !system::take_signal(libc::SIGCHLD) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        poll_without_own_sigchld(wanted)
     }
 
     /// Records the pending signals that an `epoll` wait is about to report, so that edge-triggered watches report them
@@ -394,24 +413,26 @@ impl Tracer {
     /// Corrects the information for a signal that a process is accepting: its code, overrun count, or child PID and CPU
     /// times.
     pub(super) fn correct_siginfo(&mut self, process: ProcessId, info: &mut [u8; SIZE], layout: Layout) {
-        match siginfo::read(info, layout.code) {
-            // The kernel does not let the tracer send reserved codes, so the tracer has added `CODE_DISGUISE`, a large
-            // negative number. Real codes are close to zero, so half of that number separates the two kinds.
-            disguised if disguised < CODE_DISGUISE / 2 => siginfo::write(info, layout.code, disguised - CODE_DISGUISE),
-            libc::SI_TIMER => {
-                let overrun = self.accept_timer(process, siginfo::read(info, layout.timer));
-                siginfo::write(info, layout.overrun, overrun);
-            }
-            // A positive code means that the kernel has sent the signal.
-            1.. if siginfo::read(info, siginfo::SIGNAL) == libc::SIGCHLD => {
-                let child_pid = siginfo::read(info, layout.sender);
-                if let Some(child) = self.processes.iter().rfind(|child| child.pid == child_pid) {
-                    siginfo::write(info, layout.sender, child.virtual_pid);
-                }
-                info[layout.times..layout.times + siginfo::TIMES_BYTES].fill(0);
-            }
-            _ => {}
+        let code = siginfo::read(info, layout.code);
+        let is_from_kernel = code > 0;
+        if let Some(original_code) = siginfo::undisguised(code) {
+            siginfo::write(info, layout.code, original_code);
+        } else if code == libc::SI_TIMER {
+            let overrun = self.accept_timer(process, siginfo::read(info, layout.timer));
+            siginfo::write(info, layout.overrun, overrun);
+        } else if is_from_kernel && siginfo::read(info, siginfo::SIGNAL) == libc::SIGCHLD {
+            self.correct_sigchld(info, layout);
         }
+    }
+
+    /// Replaces the child's real PID with its virtual one, and its CPU times with zero.
+    fn correct_sigchld(&self, info: &mut [u8; SIZE], layout: Layout) {
+        let child_pid = siginfo::read(info, layout.sender);
+        // The kernel reuses PIDs, so the newest process counts.
+        if let Some(child) = self.processes.iter().rfind(|child| child.pid == child_pid) {
+            siginfo::write(info, layout.sender, child.virtual_pid);
+        }
+        info[layout.times..layout.times + siginfo::TIMES_BYTES].fill(0);
     }
 
     /// Corrects the `siginfo_t` of the signal that is about to be delivered to a stopped thread.
@@ -437,6 +458,18 @@ impl Tracer {
             self.processes[process].memory.write(start, &info)?;
         }
         Ok(())
+    }
+}
+
+/// Returns the address at which a call wants its remaining time. Only a relative sleep can ask for that.
+const fn remaining_time_address(call: &Call) -> Option<u64> {
+    match (call.number, call.arguments) {
+        (libc::SYS_nanosleep, [_, address, ..]) | (libc::SYS_clock_nanosleep, [_, RELATIVE_SLEEP, _, address, ..])
+            if address != 0 =>
+        {
+            Some(address)
+        }
+        _ => None,
     }
 }
 

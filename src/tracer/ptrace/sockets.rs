@@ -28,10 +28,11 @@ use crate::network::{
 const SOCKET_TYPE_MASK: i32 = 0xf;
 
 /// Duplicates a program's socket, which may have moved to another file descriptor or process since it was last seen.
-fn find(processes: &[Process], nodes: &[NodeState], place: &SocketLocation) -> Option<OwnedFd> {
-    let node_processes = &nodes[processes[place.process].node].processes;
-    let is_match = |descriptor: &OwnedFd| socket_cookie(descriptor) == Ok(place.cookie);
-    find_descriptor(processes, node_processes, (place.process, place.fd), is_match).map(|(_, _, descriptor)| descriptor)
+fn find_socket(processes: &[Process], nodes: &[NodeState], last_seen: &SocketLocation) -> Option<OwnedFd> {
+    let node_processes = &nodes[processes[last_seen.process].node].processes;
+    let is_match = |descriptor: &OwnedFd| socket_cookie(descriptor) == Ok(last_seen.cookie);
+    let (_, _, socket) = find_descriptor(processes, node_processes, (last_seen.process, last_seen.fd), is_match)?;
+    Some(socket)
 }
 
 /// Returns the `O_*` flags of a process's file descriptor, which `fdinfo` shows in octal.
@@ -47,7 +48,8 @@ impl Tracer {
         if self.network.is_idle() {
             return Ok(false);
         }
-        let effects = self.network.exchange(self.now, &|place| find(&self.processes, &self.nodes, place))?;
+        let effects =
+            self.network.exchange(self.now, &|location| find_socket(&self.processes, &self.nodes, location))?;
         for node in effects.nodes {
             self.nodes[node].wake_reason.add(WakeReason::Activity);
         }
@@ -65,10 +67,8 @@ impl Tracer {
             Err(error) => -i64::from(error.raw_os_error()),
         };
         for thread in self.threads_of(node) {
-            if let ThreadState::Parked(Parked { waiting: Waiting::Connection(awaited), .. }) =
-                self.threads[thread].state
-                && awaited == connection
-            {
+            let ThreadState::Parked(Parked { waiting, .. }) = &self.threads[thread].state else { continue };
+            if matches!(waiting, Waiting::Connection(awaited) if *awaited == connection) {
                 self.network.on_connect_reported(socket);
                 self.make_ready(thread, Resume::Return(result));
             }
@@ -77,7 +77,7 @@ impl Tracer {
 
     /// Continues a handshake in the background when its `connect` call times out or is interrupted.
     pub(super) fn stop_waiting_for(&mut self, connection: ConnectionId) {
-        self.network.connect_in_background(connection, &|place| find(&self.processes, &self.nodes, place));
+        self.network.connect_in_background(connection, &|location| find_socket(&self.processes, &self.nodes, location));
     }
 
     /// Delivers the data that a program has just sent to its own node, before another call checks for it. This is
@@ -96,23 +96,26 @@ impl Tracer {
         let Some(socket) = self.processes[self.threads[thread].process].descriptor(fd)? else {
             return Ok(Decision::Pass);
         };
-        let Some(id) = self.locate(thread, call, &socket) else {
-            // The socket is real, so the kernel carries out the call.
-            return Ok(match call.number {
-                libc::SYS_connect => Decision::PassUntilExit(AtExit::Connected { socket: fd }, None),
-                libc::SYS_listen => Decision::PassUntilExit(AtExit::Listening { socket: fd }, None),
-                libc::SYS_getsockopt => self.real_option_call(thread, call),
-                _ => Decision::Pass,
-            });
-        };
+        let simulated_id = self.locate(thread, call, &socket);
+        let Some(id) = simulated_id else { return Ok(self.real_socket_call(thread, call, fd)) };
 
         // A TCP socket can listen or connect again, but the Unix socket that stands in for it cannot.
-        let state = self.network.socket(id);
-        let is_spent = state.is_idle() && state.underlying != Underlying::Usable;
+        let simulated = self.network.socket(id);
+        let is_spent = simulated.is_idle() && simulated.underlying != Underlying::Usable;
         if is_spent && matches!(call.number, libc::SYS_connect | libc::SYS_listen) {
             return self.renew_socket(thread, call, &socket, id);
         }
         self.simulate_with_local_traffic(thread, call, &socket, id)
+    }
+
+    /// Handles a call on the real socket `fd`, which the kernel carries out.
+    fn real_socket_call(&self, thread: ThreadId, call: &Call, fd: i32) -> Decision {
+        match call.number {
+            libc::SYS_connect => Decision::PassUntilExit(AtExit::Connected { socket: fd }, None),
+            libc::SYS_listen => Decision::PassUntilExit(AtExit::Listening { socket: fd }, None),
+            libc::SYS_getsockopt => self.real_option_call(thread, call),
+            _ => Decision::Pass,
+        }
     }
 
     /// Like [`Tracer::simulate_call`], but delivers local traffic before the call, and after a call that may send some.
@@ -144,37 +147,48 @@ impl Tracer {
         socket: &OwnedFd,
         id: SocketId,
     ) -> Result<Decision, Errno> {
+        match call.number {
+            libc::SYS_connect => self.connect_call(thread, call, socket, id),
+            libc::SYS_setsockopt => self.set_option_call(thread, call, socket, id),
+            libc::SYS_getsockopt => self.get_option_call(thread, call, socket, id),
+            _ => self.simulate_plain_call(thread, call, socket, id).map(|()| Decision::Return(0)),
+        }
+    }
+
+    /// Carries out one of the calls on a simulated socket that never block and are never left to the kernel.
+    fn simulate_plain_call(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        socket: &OwnedFd,
+        id: SocketId,
+    ) -> Result<(), Errno> {
         let memory = &self.processes[self.threads[thread].process].memory;
         let Socket { family, local, .. } = *self.network.socket(id);
         match (call.number, call.arguments) {
-            (libc::SYS_connect, _) => return self.connect_call(thread, call, socket, id),
-            (libc::SYS_listen, [_, backlog, ..]) => self.network.listen(id, socket, backlog as i32)?,
-            (libc::SYS_shutdown, [_, how, ..]) => self.network.shutdown(id, socket, how as i32, self.now)?,
+            (libc::SYS_listen, [_, backlog, ..]) => self.network.listen(id, socket, backlog as i32),
+            (libc::SYS_shutdown, [_, how, ..]) => self.network.shutdown(id, socket, how as i32, self.now),
             (libc::SYS_bind, [_, address, length, ..]) => {
                 let name = read_name(memory, address, length)?;
-                self.network.bind(id, socket, family.decode(&name)?)?;
+                self.network.bind(id, socket, family.decode(&name)?)
             }
             (libc::SYS_getsockname, [_, address, length, ..]) => {
-                write_name(memory, &family.encode(local), address, length)?;
+                write_name(memory, &family.encode(local), address, length)
             }
             (libc::SYS_getpeername, [_, address, length, ..]) => {
                 let peer = self.network.peer(id).ok_or(Errno::NOTCONN)?;
-                write_name(memory, &family.encode(peer), address, length)?;
+                write_name(memory, &family.encode(peer), address, length)
             }
-            (libc::SYS_ioctl, [_, request, result_address, ..]) => {
-                // The request is either `FIONREAD` or `SIOCOUTQ`.
+            // The only other call is `ioctl`, with the request `FIONREAD` or `SIOCOUTQ`.
+            (_, [_, request, result_address, ..]) => {
                 let count = if request as u32 == libc::FIONREAD as u32 {
                     self.network.unread_bytes(id, socket)?
                 } else {
                     self.network.undelivered_bytes(id)?
                 };
-                memory.write(result_address, &(count as u32).to_ne_bytes()).map_err(fault)?;
+                memory.write(result_address, &(count as u32).to_ne_bytes()).map_err(fault)
             }
-            (libc::SYS_setsockopt, _) => return self.set_option_call(thread, call, socket, id),
-            // The only other call is `getsockopt`.
-            _ => return self.get_option_call(thread, call, socket, id),
         }
-        Ok(Decision::Return(0))
     }
 
     /// Carries out `setsockopt` on a simulated socket.
@@ -280,7 +294,7 @@ impl Tracer {
     }
 
     /// Duplicates the socket that a thread has just opened under the file descriptor `fd`.
-    fn opened(&self, thread: ThreadId, fd: i32) -> Option<(OwnedFd, SocketLocation)> {
+    fn duplicate_new_socket(&self, thread: ThreadId, fd: i32) -> Option<(OwnedFd, SocketLocation)> {
         let process = self.threads[thread].process;
         let socket = self.duplicate_socket(process, fd)?;
         let cookie = socket_cookie(&socket).ok()?;
@@ -290,7 +304,7 @@ impl Tracer {
     /// Registers the Unix socket that was opened in place of an IP socket, and restores the caller's registers.
     pub(super) fn on_opened(&mut self, thread: ThreadId, family: Family, result: i64) -> io::Result<()> {
         let Thread { tid, node, .. } = self.threads[thread];
-        if let Some((socket, location)) = self.opened(thread, result as i32) {
+        if let Some((socket, location)) = self.duplicate_new_socket(thread, result as i32) {
             let protocol = if socket_type(&socket)? == SocketType::DGRAM { Protocol::Udp } else { Protocol::Tcp };
             let id = self.network.insert(Socket::new(node, family, protocol));
             self.network.place(id, location);
@@ -334,7 +348,7 @@ impl Tracer {
             Underlying::Usable | Underlying::Spent => *underlying = Underlying::Opened(result as i32),
             // `dup3` has put the new socket in place of the old one. `renew` sets the state to `Replaced`.
             Underlying::Opened(spare) => {
-                if let Some((socket, location)) = self.opened(thread, result as i32) {
+                if let Some((socket, location)) = self.duplicate_new_socket(thread, result as i32) {
                     self.network.renew(id, &socket, location, spare);
                 }
             }
@@ -368,11 +382,11 @@ impl Tracer {
     /// Connects a UDP socket to the `sockaddr` in `name`. The socket gets a port even if the address is invalid.
     fn connect_udp(&mut self, socket: &OwnedFd, id: SocketId, name: &[u8]) -> Result<(), Errno> {
         self.network.open_mailbox(id, socket)?;
-        let state = self.network.socket(id);
-        if Family::number_in(name) == Some(libc::AF_INET) && state.is_v6_only() {
+        let simulated = self.network.socket(id);
+        if Family::number_in(name) == Some(libc::AF_INET) && simulated.is_v6_only() {
             return Err(Errno::AFNOSUPPORT);
         }
-        let peer = state.family.decode_for_udp(name)?;
+        let peer = simulated.family.decode_for_udp(name)?;
         self.network.associate(id, Some(peer))
     }
 
@@ -385,28 +399,36 @@ impl Tracer {
         name: &[u8],
     ) -> Result<Decision, Errno> {
         let node = self.threads[thread].node;
-        let state = self.network.socket(id);
-        let timeout = state.options.timeout(SEND_TIMEOUT);
+        let simulated = self.network.socket(id);
+        let timeout = simulated.options.timeout(SEND_TIMEOUT);
         // An invalid address is an error only if the call starts a new attempt.
-        let to = state.family.decode(name);
+        let peer = simulated.family.decode(name);
         let blocks = !fcntl_getfl(socket)?.contains(OFlags::NONBLOCK);
-        let started = self.network.connect(id, socket, to, blocks, self.now);
+        let connection = match self.network.connect(id, socket, peer, blocks, self.now) {
+            Ok(Some(pending)) => pending,
+            Ok(None) => return Ok(Decision::Return(0)),
+            Err(error) => {
+                self.note_connect_failure(node, error, peer.ok());
+                return Err(error);
+            }
+        };
 
-        // Tell the user about the failures that the simulation causes.
-        match (started, to) {
-            (Err(Errno::NETUNREACH), Ok(to)) => self.on_unreachable(node, to),
-            (Err(Errno::MFILE), _) => {
+        self.reset_backoff(thread);
+        let due = timeout.map(|timeout| self.node_time(node) + timeout);
+        let on_timeout = OnTimeout::Return(-i64::from(libc::EINPROGRESS));
+        Ok(Decision::Park { waiting: Waiting::Connection(connection), due, on_timeout, mask: None })
+    }
+
+    /// Tells the user about a failed `connect` if the simulation has caused the failure.
+    fn note_connect_failure(&mut self, node: usize, error: Errno, peer: Option<SocketAddr>) {
+        match (error, peer) {
+            (Errno::NETUNREACH, Some(peer)) => self.on_unreachable(node, peer),
+            (Errno::MFILE, _) => {
                 let action = "opened more connections than the file descriptor limit allows (ulimit -n)";
                 self.nondeterminism.refused(&self.names[node], action);
             }
             _ => {}
         }
-
-        let Some(connection) = started? else { return Ok(Decision::Return(0)) };
-        self.reset_backoff(thread);
-        let due = timeout.map(|timeout| self.node_time(node) + timeout);
-        let on_timeout = OnTimeout::Return(-i64::from(libc::EINPROGRESS));
-        Ok(Decision::Park { waiting: Waiting::Connection(connection), due, on_timeout, mask: None })
     }
 
     /// Notes that a node tried to reach a host outside the test.
@@ -427,8 +449,9 @@ impl Tracer {
     /// `address` and `length` are the two output pointers of `accept`, and `fd` is its result. The call has already
     /// succeeded, so a failure to write the address is ignored.
     pub(super) fn on_accepted(&mut self, thread: ThreadId, listener: SocketId, [address, length]: [u64; 2], fd: i64) {
-        if let Some((socket, location)) = self.opened(thread, fd as i32)
-            && let Some(peer) = self.network.accept(listener, &socket, location)
+        let Some((socket, location)) = self.duplicate_new_socket(thread, fd as i32) else { return };
+        let peer = self.network.accept(listener, &socket, location);
+        if let Some(peer) = peer
             && address != 0
         {
             write_name(&self.processes[location.process].memory, &peer, address, length).ok();
@@ -453,8 +476,9 @@ impl Tracer {
     pub(super) fn on_accepted_real(&mut self, thread: ThreadId, fd: i32) {
         let Thread { process, node, .. } = self.threads[thread];
         let Some(socket) = self.duplicate_socket(process, fd) else { return };
-        let peer = system::peer_pid(&socket).ok();
-        if !self.processes.iter().rev().any(|process| Some(process.pid) == peer) {
+        let peer_pid = system::peer_pid(&socket).ok();
+        let is_peer_traced = self.processes.iter().rev().any(|traced| Some(traced.pid) == peer_pid);
+        if !is_peer_traced {
             let action = "accepted a connection from a process that runs outside virtual time (accept)";
             self.nondeterminism.record_external(&self.names[node], action);
         }
@@ -465,7 +489,8 @@ impl Tracer {
         let Thread { process, node, .. } = self.threads[thread];
         let Some(socket) = self.duplicate_socket(process, fd) else { return };
         let peer: Option<SocketAddrAny> = getpeername(&socket).ok().flatten();
-        if !peer.is_some_and(|peer| self.nondeterminism.connects_to_itself(&self.names[node], &peer)) {
+        let is_within_node = peer.is_some_and(|peer| self.nondeterminism.connects_to_itself(&self.names[node], &peer));
+        if !is_within_node {
             let action = "connected to a process that runs outside virtual time (connect)";
             self.nondeterminism.record_external(&self.names[node], action);
         }

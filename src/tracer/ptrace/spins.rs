@@ -34,44 +34,45 @@ pub(super) enum Activity {
 impl Tracer {
     /// Stops a running thread, and finds out whether it spins. Without `may_step`, it is assumed to compute.
     pub(super) fn examine(&mut self, thread: ThreadId, may_step: bool) -> io::Result<Activity> {
-        if let Some(other_activity) = self.stop_for_examination(thread)? {
-            return Ok(other_activity);
-        }
         let Thread { tid, process, .. } = self.threads[thread];
-        let registers = Call::read_outside_call(tid)?;
-        if may_step { detect_spin(tid, &registers, &self.processes[process].memory) } else { Ok(Activity::Computes) }
-    }
-
-    /// Sends `SIGSTOP` to a running thread, and waits. Returns `None` once the signal has stopped the thread, or else
-    /// what has happened to the thread first.
-    fn stop_for_examination(&mut self, thread: ThreadId) -> io::Result<Option<Activity>> {
-        let Thread { tid, process, .. } = self.threads[thread];
-        system::signal_thread(self.processes[process].pid, tid, libc::SIGSTOP).or_else(ignore_no_such_thread)?;
-        loop {
-            match next_stop(tid)? {
-                Some(INTERRUPTED) => return Ok(None),
-                // The thread reached a system call first. The pending signal would interrupt that call, so the thread
-                // takes the signal now, and makes the call afterwards.
-                Some(TRAPPED) => {
-                    Call::read(tid)?.restart(tid)?;
-                    system::resume(tid, Until::NextEvent, 0)?;
-                }
-                Some(status) => {
-                    let was_only_for_log = self.absorb_stop(thread, status)?;
-                    if was_only_for_log {
-                        continue;
-                    }
-                    // `SIGSTOP` is still pending, and is ignored when it arrives. After a breakpoint, however, the
-                    // thread may be single-stepped, and the signal has to preempt it.
-                    self.threads[thread].has_stray_stop = status != STEPPED;
-                    return Ok(Some(Activity::Stopped(status)));
-                }
-                None => {
-                    self.threads[thread].has_stray_stop = true;
-                    return Ok(Some(Activity::Gone));
-                }
+        match self.stop_for_examination(thread)? {
+            Some(INTERRUPTED) => {
+                let registers = Call::read_outside_call(tid)?;
+                let memory = &self.processes[process].memory;
+                if may_step { detect_spin(tid, &registers, memory) } else { Ok(Activity::Computes) }
+            }
+            Some(status) => {
+                // `SIGSTOP` is still pending, and is ignored when it arrives. After a breakpoint, however, the thread
+                // may be single-stepped, and the signal has to preempt it.
+                self.threads[thread].has_stray_stop = status != STEPPED;
+                Ok(Activity::Stopped(status))
+            }
+            None => {
+                self.threads[thread].has_stray_stop = true;
+                Ok(Activity::Gone)
             }
         }
+    }
+
+    /// Sends `SIGSTOP` to a running thread, and returns the wait status of its next stop, which may have another cause.
+    /// Returns `None` if the thread no longer exists under its ID.
+    fn stop_for_examination(&mut self, thread: ThreadId) -> io::Result<Option<c_int>> {
+        let Thread { tid, process, .. } = self.threads[thread];
+        system::signal_thread(self.processes[process].pid, tid, libc::SIGSTOP).or_else(ignore_no_such_thread)?;
+        while let Some(status) = wait_for_stop(tid)? {
+            if status == TRAPPED {
+                // The thread reached a system call first. The pending signal would interrupt that call, so the thread
+                // takes the signal now, and makes the call afterwards.
+                Call::read(tid)?.restart(tid)?;
+                system::resume(tid, Until::NextEvent, 0)?;
+                continue;
+            }
+            let was_only_for_log = self.absorb_stop(thread, status)?;
+            if !was_only_for_log {
+                return Ok(Some(status));
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -81,7 +82,7 @@ fn detect_spin(tid: libc::pid_t, start: &Call, memory: &Memory) -> io::Result<Ac
     let mut before = *start;
     while !cycles.is_ruled_out() && before.is_at_plain_instruction(memory) {
         system::resume(tid, Until::NextInstruction, 0)?;
-        match next_stop(tid)? {
+        match wait_for_stop(tid)? {
             Some(STEPPED) => {}
             Some(status) => return Ok(Activity::Stopped(status)),
             None => return Ok(Activity::Gone),
@@ -98,8 +99,8 @@ fn detect_spin(tid: libc::pid_t, start: &Call, memory: &Memory) -> io::Result<Ac
     Ok(Activity::Computes)
 }
 
-/// Waits for a thread to stop, and returns its wait status.
-fn next_stop(tid: libc::pid_t) -> io::Result<Option<c_int>> {
+/// Waits for a thread to stop, and returns its wait status. Returns `None` if no such thread exists.
+fn wait_for_stop(tid: libc::pid_t) -> io::Result<Option<c_int>> {
     loop {
         match system::wait(tid, WaitMode::Block)? {
             Waited::Changed(_, status) => return Ok(Some(status)),
@@ -121,6 +122,7 @@ impl Cycles {
     /// Adds a state, and drops the periods that it contradicts.
     fn push(&mut self, state: &Registers) {
         let index = self.states.len();
+        // A period becomes a candidate once a state lies that far back, so no period exceeds `index`.
         if (1..=MAX_PERIOD).contains(&index) {
             self.periods.push(index);
         }

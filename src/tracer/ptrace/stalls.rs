@@ -1,9 +1,10 @@
 //! Keeps a run from hanging on threads that do not stop on their own, because they are computing or are blocked in an
 //! untrapped system call. Also collects the resulting warnings about nondeterminism.
 
+mod watch;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::time::Instant;
 
 use libc::pid_t;
 use rustix::net::SocketAddrAny;
@@ -16,23 +17,19 @@ use super::unsealed::Unsealed;
 use super::{Tracer, UnreadOutputs, ignore_no_such_thread, syscalls};
 use crate::kernel::descriptors::WakeReason;
 use gossip_gloomers_runtime::time::Duration;
+use watch::{BlockedCall, SPIN_CPU, SchedulerSample, StallWatch};
 
-/// The CPU time after which a thread that makes no trapped system call is first examined, and preempted if it spins.
-/// The time until the next examination doubles.
-const SPIN_CPU: Duration = Duration::from_millis(100);
 /// The CPU time after which a thread is preempted even if it seems to make progress, because it may be counting while
 /// it spins. Once a run has had a preemption, it is inexact anyway, and [`SPIN_CPU`] applies instead.
 const MAX_COMPUTATION: Duration = Duration::from_secs(4);
 /// The virtual time that passes on each preemption, because the thread may be waiting for the clock to advance.
 const SPIN_STEP: Duration = Duration::from_millis(10);
 /// A node is also preempted after this many ptrace stops at one instant, which take about 200 ms of real time.
-const BUSY_STOPS: u32 = 20_000;
-/// A preemption caused by `BUSY_STOPS` counts as this many ordinary preemptions.
-const BUSY_STEPS: u32 = 3;
+const STOP_LIMIT: u32 = 20_000;
+/// A preemption caused by `STOP_LIMIT` counts as this many ordinary preemptions.
+const STOP_LIMIT_WEIGHT: u32 = 3;
 /// The number of preemptions without blocking after which the run is aborted.
 const MAX_BUSY_STEPS: u32 = 100;
-/// The number of consecutive checks that must find a thread asleep in the kernel before the tracer moves on without it.
-const ASLEEP_CHECKS: u32 = 2;
 /// The maximum real time that a thread may spend in uninterruptible sleep, waiting for a device.
 const MAX_DEVICE_WAIT: Duration = Duration::from_secs(10);
 
@@ -54,19 +51,16 @@ const MAX_NAMED_CALLS: usize = 8;
 const NO_THREAD: pid_t = 0;
 /// The ID with which a wait accepts any thread.
 const ANY_THREAD: pid_t = -1;
-/// The letters in `/proc/PID/stat` for interruptible and uninterruptible sleep.
-const ASLEEP: char = 'S';
-const IN_DEVICE_WAIT: char = 'D';
 
 /// The ways in which a run depended on real time or on the outside world.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Nondeterminism {
     /// The number of times that a busy thread was preempted.
-    interrupted: u64,
+    preemptions: u64,
     /// The number of times that a thread blocked in an untrapped system call.
-    untrapped: u64,
+    untrapped_calls: u64,
     /// The most recent such system call.
-    call: Option<i64>,
+    last_untrapped_call: Option<i64>,
     /// Whether address space layout randomization could not be disabled.
     pub(super) addresses_vary: bool,
     /// Whether a program may have received random numbers from the CPU.
@@ -87,7 +81,7 @@ pub(super) struct Nondeterminism {
 impl Nondeterminism {
     /// Returns whether the run is deterministic. Address randomization is ignored because it affects few programs.
     pub(super) fn is_none(&self) -> bool {
-        self.interrupted == 0 && self.untrapped == 0 && self.external.is_empty() && !self.has_hardware_randomness
+        self.preemptions == 0 && self.untrapped_calls == 0 && self.external.is_empty() && !self.has_hardware_randomness
     }
 
     /// Records that a node did something whose outcome may depend on the outside world.
@@ -117,9 +111,10 @@ impl Nondeterminism {
     }
 
     /// Records that a node made a system call that is not simulated. `remark` explains the consequence.
+    /// Each remark becomes one note, which names only the first node and its calls.
     pub(super) fn unsimulated(&mut self, node: &str, call: i64, remark: &'static str) {
-        let (first, calls) = self.unsimulated.entry(remark).or_insert_with(|| (node.to_owned(), BTreeSet::new()));
-        if first == node && calls.len() < MAX_NAMED_CALLS {
+        let (first_node, calls) = self.unsimulated.entry(remark).or_insert_with(|| (node.to_owned(), BTreeSet::new()));
+        if first_node == node && calls.len() < MAX_NAMED_CALLS {
             calls.insert(syscalls::name(call));
         }
     }
@@ -152,44 +147,18 @@ impl Nondeterminism {
     fn real_time_reasons(&self) -> Vec<String> {
         let how_often = |count: u64| if count == 1 { "once".to_owned() } else { format!("{count} times") };
         let mut reasons = Vec::new();
-        if self.interrupted > 0 {
-            let times = how_often(self.interrupted);
+        if self.preemptions > 0 {
+            let times = how_often(self.preemptions);
             reasons.push(format!("a thread that may have been spinning was interrupted {times}"));
         }
-        if self.untrapped > 0 {
-            let times = how_often(self.untrapped);
-            let call = self.call.map(syscalls::name);
+        if self.untrapped_calls > 0 {
+            let times = how_often(self.untrapped_calls);
+            let call = self.last_untrapped_call.map(syscalls::name);
             let call = call.as_deref().unwrap_or("unknown");
             reasons.push(format!("a thread blocked {times} in a system call that is not simulated ({call})"));
         }
         reasons.extend(self.external.iter().cloned());
         reasons
-    }
-}
-
-/// The signs of a stall that a running thread has shown since it was resumed.
-struct StallWatch {
-    /// The number of consecutive checks that have found the thread asleep.
-    asleep_checks: u32,
-    /// When the thread was first found waiting for a device.
-    device_wait_start: Option<Instant>,
-    /// The thread's CPU time from which the length of its computation is measured.
-    computation_start: Option<Duration>,
-    /// The length of the computation at which the thread is examined next.
-    next_examination: Duration,
-}
-
-impl StallWatch {
-    const fn new() -> Self {
-        Self { asleep_checks: 0, device_wait_start: None, computation_start: None, next_examination: SPIN_CPU }
-    }
-
-    /// Records that the thread waits for a device, and returns the real time since it was first found to do so.
-    fn record_device_wait(&mut self) -> Duration {
-        #[expect(clippy::disallowed_methods, reason = "real devices work in real time")]
-        let now = Instant::now();
-        let start = *self.device_wait_start.get_or_insert(now);
-        now - start
     }
 }
 
@@ -209,57 +178,59 @@ impl Tracer {
         self.watch_until_stop(thread)
     }
 
-    /// Implements [`Tracer::wait_for`], but also returns a stop that is left over from an examination.
+    /// Waits for a running thread to stop, and checks on it at every tick. Returns its wait status, or `None` if it has
+    /// ceased to run without a stop.
     fn watch_until_stop(&mut self, thread: ThreadId) -> io::Result<Option<i32>> {
-        let Thread { tid, process, .. } = self.threads[thread];
         let mut watch = StallWatch::new();
         loop {
-            if let Some(status) = self.wait_for_stop_or_tick(thread, &mut watch)? {
-                return Ok(Some(status));
-            }
-            if !matches!(self.threads[thread].state, ThreadState::Running) {
-                return Ok(None);
+            let status = self.wait_for_stop_or_tick(thread, &mut watch)?;
+            let is_running = status.is_none() && matches!(self.threads[thread].state, ThreadState::Running);
+            if !is_running {
+                return Ok(status);
             }
 
-            // The thread has not stopped, so it is blocked in the kernel, waits for a device, or computes.
-            let Some(sample) = SchedulerSample::read(self.processes[process].pid, tid) else { continue };
-            watch.asleep_checks = if sample.state == ASLEEP { watch.asleep_checks + 1 } else { 0 };
-            if watch.asleep_checks >= ASLEEP_CHECKS {
+            // Without a sample, the thread has exited, which a later wait reports.
+            let Some(sample) = self.scheduler_sample(thread) else { continue };
+            watch.record(&sample);
+            if watch.stays_asleep() {
                 self.leave_in_untrapped_call(thread);
                 return Ok(None);
             }
-
-            if sample.state == IN_DEVICE_WAIT {
-                let waited = watch.record_device_wait();
-                if waited > MAX_DEVICE_WAIT {
-                    return Err(self.stuck(thread, "has been waiting for a device", MAX_DEVICE_WAIT));
+            if watch.device_wait > MAX_DEVICE_WAIT {
+                return Err(self.stuck(thread, "has been waiting for a device", MAX_DEVICE_WAIT));
+            }
+            if watch.is_examination_due() {
+                let status = self.examine_computation(thread, &mut watch)?;
+                if status.is_some() {
+                    return Ok(status);
                 }
             }
-
-            if let Some(status) = self.examine_when_due(thread, sample.cpu_time, &mut watch)? {
-                return Ok(Some(status));
-            }
         }
+    }
+
+    /// Returns the kernel's view of a thread, or `None` if the thread has exited.
+    fn scheduler_sample(&self, thread: ThreadId) -> Option<SchedulerSample> {
+        let Thread { tid, process, .. } = self.threads[thread];
+        SchedulerSample::read(self.processes[process].pid, tid)
     }
 
     /// Returns the wait status of a running thread once it stops. If a tick comes first, handles the pending events of
     /// other threads, and returns `None`.
     fn wait_for_stop_or_tick(&mut self, thread: ThreadId, watch: &mut StallWatch) -> io::Result<Option<i32>> {
         let tid = self.threads[thread].tid;
-        loop {
+        let mut has_ticked = false;
+        while !has_ticked {
             match self.ticks.wait(tid, WaitMode::Block)? {
+                Waited::Nothing => has_ticked = true,
                 Waited::Changed(_, status) => {
                     let was_only_for_log = self.absorb_stop(thread, status)?;
                     if !was_only_for_log {
                         return Ok(Some(status));
                     }
-                    watch.asleep_checks = 0;
+                    watch.record_awake();
                     // The thread may stop so often that no tick interrupts a wait.
-                    if self.ticks.take() {
-                        break;
-                    }
+                    has_ticked = self.ticks.take();
                 }
-                Waited::Nothing => break,
                 // The thread no longer exists under its ID, so wait for an event of any thread.
                 Waited::NoChild => match self.handle_thread_events(WaitMode::Block, tid)? {
                     Some(status) => return Ok(Some(status)),
@@ -283,55 +254,42 @@ impl Tracer {
         let call = BlockedCall::read(self.processes[process].pid, tid);
         let number = call.map(|call| call.number);
         self.threads[thread].last_call = number.unwrap_or(NO_CALL);
-        if !call.is_some_and(|call| self.is_writing(thread, call)) {
-            self.nondeterminism.untrapped += 1;
-            self.nondeterminism.call = number;
+        let stays_deterministic = call.is_some_and(|call| self.waits_for_output_room(thread, call));
+        if !stays_deterministic {
+            self.nondeterminism.untrapped_calls += 1;
+            self.nondeterminism.last_untrapped_call = number;
         }
     }
 
-    /// Examines a running thread if it has computed for long enough. Returns its wait status if it stays stopped,
-    /// which is [`INTERRUPTED`] if it has to be preempted. Otherwise schedules the next examination.
-    fn examine_when_due(
-        &mut self,
-        thread: ThreadId,
-        cpu_time: Duration,
-        watch: &mut StallWatch,
-    ) -> io::Result<Option<i32>> {
-        let Thread { tid, process, node, .. } = self.threads[thread];
-        let start = *watch.computation_start.get_or_insert(cpu_time);
-        let computed = cpu_time.saturating_sub(start);
-        if computed < watch.next_examination {
-            return Ok(None);
-        }
-
+    /// Examines a thread that has been computing. Returns its wait status if it stays stopped, which is
+    /// [`INTERRUPTED`] if it has to be preempted. Otherwise schedules the next examination.
+    fn examine_computation(&mut self, thread: ThreadId, watch: &mut StallWatch) -> io::Result<Option<i32>> {
         let patience = self.patience(thread);
-        let may_continue = computed < patience;
+        let may_continue = watch.computed < patience;
         match self.examine(thread, may_continue)? {
-            Activity::Stopped(status) => return Ok(Some(status)),
-            Activity::Gone => {}
+            Activity::Stopped(status) => Ok(Some(status)),
+            Activity::Gone => {
+                watch.schedule_examination(patience);
+                Ok(None)
+            }
             Activity::Computes if may_continue => {
-                // Move the start forward, so that the examination's own CPU time does not count as computation.
-                let sample = SchedulerSample::read(self.processes[process].pid, tid);
-                watch.computation_start = sample.map(|sample| sample.cpu_time.saturating_sub(computed));
+                watch.discount_examination(self.scheduler_sample(thread));
+                watch.schedule_examination(patience);
                 self.resume(thread, Resume::Continue)?;
+                Ok(None)
             }
             Activity::Spins | Activity::Computes => {
-                // Each `SPIN_CPU` of computation counts as a busy step. The preemption itself adds the last one.
-                let busy_steps = (watch.next_examination.as_millis() / SPIN_CPU.as_millis()) as u32;
-                self.nodes[node].busy_steps += busy_steps - 1;
-                return Ok(Some(INTERRUPTED));
+                // There is at least one busy step, and `preempt` adds that one.
+                self.nodes[self.threads[thread].node].busy_steps += watch.busy_steps() - 1;
+                Ok(Some(INTERRUPTED))
             }
         }
-
-        // The intervals double, but the last examination comes when the patience runs out.
-        watch.next_examination = patience.min(2 * watch.next_examination);
-        Ok(None)
     }
 
     /// Returns how long a thread that seems to make progress may compute before it is preempted.
     fn patience(&self, thread: ThreadId) -> Duration {
         let node = self.threads[thread].node;
-        if self.nondeterminism.interrupted > 0 {
+        if self.nondeterminism.preemptions > 0 {
             // The run is inexact already, so waiting gains nothing.
             SPIN_CPU
         } else if self.threads_of(node).len() > 1 || self.timers.next(|other| other == node).is_some() {
@@ -344,7 +302,7 @@ impl Tracer {
 
     /// Returns whether a sleeping thread is blocked on its node's full output pipe or on a simulated socket. Both are
     /// drained before time advances, so the run stays deterministic.
-    fn is_writing(&self, thread: ThreadId, call: BlockedCall) -> bool {
+    fn waits_for_output_room(&self, thread: ThreadId, call: BlockedCall) -> bool {
         let Thread { process, node, .. } = self.threads[thread];
         let Ok(Some(descriptor)) = self.processes[process].descriptor(call.first_argument as i32) else { return false };
         if self.simulated(&descriptor).is_some() {
@@ -358,9 +316,9 @@ impl Tracer {
 
     /// Advances time after a busy thread has been interrupted, and reschedules the thread.
     pub(super) fn preempt(&mut self, thread: ThreadId) -> io::Result<()> {
-        self.nondeterminism.interrupted += 1;
+        self.nondeterminism.preemptions += 1;
         self.switches.on_spin(self.threads[thread].node, self.now);
-        self.pass_time(thread, 1)?;
+        self.force_time_forward(thread, 1)?;
         self.make_ready(thread, Resume::Continue);
         // The thread may be waiting for one that is due now. A caller with frequent events would never wake that one.
         self.wake_due()
@@ -369,13 +327,13 @@ impl Tracer {
     /// Counts a ptrace stop, and returns whether time was advanced. Time advances if a node stops very often at one
     /// instant, because the node may be waiting for the clock.
     pub(super) fn count_stop(&mut self, thread: ThreadId) -> io::Result<bool> {
-        let state = &mut self.nodes[self.threads[thread].node];
-        state.stops += 1;
-        if state.stops < BUSY_STOPS {
+        let node = &mut self.nodes[self.threads[thread].node];
+        node.stops += 1;
+        if node.stops < STOP_LIMIT {
             return Ok(false);
         }
-        state.stops = 0;
-        self.pass_time(thread, BUSY_STEPS)?;
+        node.stops = 0;
+        self.force_time_forward(thread, STOP_LIMIT_WEIGHT)?;
         Ok(true)
     }
 
@@ -383,21 +341,19 @@ impl Tracer {
     /// way. Returns false, and counts nothing, if this stop would preempt the thread.
     pub(super) fn count_saved_stop(&mut self, thread: ThreadId) -> bool {
         let stops = &mut self.nodes[self.threads[thread].node].stops;
-        let can_save = *stops + 1 < BUSY_STOPS;
+        let can_save = *stops + 1 < STOP_LIMIT;
         if can_save {
             *stops += 1;
         }
         can_save
     }
 
-    /// Advances virtual time by `SPIN_STEP` although `thread` is still runnable, and sets the `preempted` flag.
-    ///
-    /// Adds `steps` to the node's busy steps. Once they reach [`MAX_BUSY_STEPS`], records the thread in `busy` and
-    /// fails instead, because the node appears to be stuck.
-    fn pass_time(&mut self, thread: ThreadId, steps: u32) -> io::Result<()> {
-        let state = &mut self.nodes[self.threads[thread].node];
-        state.busy_steps += steps;
-        if state.busy_steps >= MAX_BUSY_STEPS {
+    /// Advances virtual time although `thread` is still runnable, and charges its node `busy_steps` for that. Fails if
+    /// the node has been busy for so long that it appears to be stuck.
+    fn force_time_forward(&mut self, thread: ThreadId, busy_steps: u32) -> io::Result<()> {
+        let node = &mut self.nodes[self.threads[thread].node];
+        node.busy_steps += busy_steps;
+        if node.busy_steps >= MAX_BUSY_STEPS {
             self.busy = Some(thread);
             return Err(self.stuck(thread, "has been computing without blocking", SPIN_CPU * MAX_BUSY_STEPS));
         }
@@ -442,57 +398,74 @@ impl Tracer {
             if tid == running {
                 return Ok(if was_only_for_log { None } else { Some(status) });
             }
-            if was_only_for_log {
-                continue;
-            }
-
-            let is_exiting = libc::WIFSTOPPED(status) && system::ptrace_event(status) == libc::PTRACE_EVENT_EXIT;
-            if is_exiting {
-                system::resume(tid, system::Until::NextEvent, 0).or_else(ignore_no_such_thread)?;
-            } else if let Some(resume) = self.on_stop(thread, status)? {
-                self.make_ready(thread, resume);
+            if !was_only_for_log {
+                self.on_background_event(thread, tid, status)?;
             }
         }
         Ok(None)
     }
 
-    /// Waits until each thread that has returned from an untrapped call has stopped. Returns whether any thread is
-    /// ready.
+    /// Handles an event that `tid` has reported outside its thread's turn. Only an exiting thread runs on at once.
+    fn on_background_event(&mut self, thread: ThreadId, tid: pid_t, status: i32) -> io::Result<()> {
+        let is_exiting = libc::WIFSTOPPED(status) && system::ptrace_event(status) == libc::PTRACE_EVENT_EXIT;
+        if is_exiting {
+            system::resume(tid, system::Until::NextEvent, 0).or_else(ignore_no_such_thread)
+        } else {
+            self.handle_stop_and_reschedule(thread, status)
+        }
+    }
+
+    /// Handles a thread's stop. If the thread can go on, it does so in a later turn.
+    fn handle_stop_and_reschedule(&mut self, thread: ThreadId, status: i32) -> io::Result<()> {
+        let resume = self.on_stop(thread, status)?;
+        if let Some(resume) = resume {
+            self.make_ready(thread, resume);
+        }
+        Ok(())
+    }
+
+    /// Waits until each untracked thread that has woken up in the kernel has stopped. Returns whether any thread is
+    /// then ready, or false if none was untracked.
     pub(super) fn await_untracked(&mut self) -> io::Result<bool> {
         if self.untracked.is_empty() {
             return Ok(false);
         }
         self.handle_thread_events(WaitMode::Poll, NO_THREAD)?;
-        for thread in std::mem::take(&mut self.untracked) {
-            let Thread { tid, process, node, state: ThreadState::Untracked, .. } = self.threads[thread] else {
-                continue;
-            };
-            // The thread may have run and blocked again since the node's output was last read.
-            let state = &mut self.nodes[node];
-            state.wake_reason.add(WakeReason::Activity);
-            state.has_run = true;
-            state.unread = UnreadOutputs::BOTH;
 
-            let sample = SchedulerSample::read(self.processes[process].pid, tid);
-            if sample.is_some_and(|sample| sample.state == ASLEEP) {
-                self.untracked.insert(thread);
-                continue;
-            }
-            self.threads[thread].state = ThreadState::Running;
-            if let Some(status) = self.wait_for(thread)?
-                && let Some(resume) = self.on_stop(thread, status)?
-            {
-                self.make_ready(thread, resume);
+        let candidates = std::mem::take(&mut self.untracked);
+        for thread in candidates {
+            // An event may have shown meanwhile that the thread has stopped or exited.
+            if matches!(self.threads[thread].state, ThreadState::Untracked) {
+                self.recheck_untracked(thread)?;
             }
         }
         Ok(self.has_ready_threads())
     }
 
+    /// Puts a thread back among the untracked ones if it is asleep, and otherwise waits for its next stop.
+    fn recheck_untracked(&mut self, thread: ThreadId) -> io::Result<()> {
+        // Even a sleeping thread may have run and blocked again since the node's output was last read.
+        let node = &mut self.nodes[self.threads[thread].node];
+        node.wake_reason.add(WakeReason::Activity);
+        node.has_run = true;
+        node.unread = UnreadOutputs::BOTH;
+
+        if self.scheduler_sample(thread).is_some_and(|sample| sample.is_asleep()) {
+            self.untracked.insert(thread);
+            return Ok(());
+        }
+        self.threads[thread].state = ThreadState::Running;
+        match self.wait_for(thread)? {
+            Some(status) => self.handle_stop_and_reschedule(thread, status),
+            None => Ok(()),
+        }
+    }
+
     /// Describes the untrapped system call in which one of a node's threads is blocked, if any.
     #[must_use]
     pub fn describe_untrapped_call(&self, node: usize) -> Option<String> {
-        let Thread { process, virtual_tid, last_call, .. } =
-            self.untracked.iter().map(|thread| &self.threads[*thread]).find(|thread| thread.node == node)?;
+        let mut blocked_threads = self.untracked.iter().map(|thread| &self.threads[*thread]);
+        let Thread { process, virtual_tid, last_call, .. } = blocked_threads.find(|thread| thread.node == node)?;
         let pid = self.processes[*process].virtual_pid;
         let call = syscalls::name(*last_call);
         let advice = self.nondeterminism.advice("; run without --virtual-time");
@@ -520,51 +493,11 @@ impl Tracer {
 
     /// Checks, at most once per tick, for processes that were killed from outside. Returns whether there is new work.
     pub(super) fn detect_outside_kills(&mut self) -> io::Result<bool> {
-        if !self.ticks.take() {
+        let has_ticked = self.ticks.take();
+        if !has_ticked {
             return Ok(false);
         }
         self.handle_thread_events(WaitMode::Poll, NO_THREAD)?;
-        Ok(self.has_ready_threads() || self.nodes.iter().any(|state| state.signaled))
-    }
-}
-
-/// A thread's state and CPU time, as the kernel's scheduler reports them.
-struct SchedulerSample {
-    /// A letter such as [`ASLEEP`].
-    state: char,
-    cpu_time: Duration,
-}
-
-impl SchedulerSample {
-    /// Returns `None` if the thread has exited.
-    fn read(pid: pid_t, tid: pid_t) -> Option<Self> {
-        let folder = format!("/proc/{pid}/task/{tid}");
-        // The file has the form `ID (COMMAND) STATE ...`, and the command may contain any character.
-        let stat = std::fs::read_to_string(format!("{folder}/stat")).ok()?;
-        let (_, fields) = stat.rsplit_once(") ")?;
-        let state = fields.chars().next()?;
-
-        let schedstat = std::fs::read_to_string(format!("{folder}/schedstat")).ok()?;
-        let cpu_time_ns = schedstat.split(' ').next()?.parse().ok()?;
-        Some(Self { state, cpu_time: Duration::from_nanos(cpu_time_ns) })
-    }
-}
-
-/// The system call in which a thread is blocked.
-#[derive(Clone, Copy)]
-struct BlockedCall {
-    number: i64,
-    first_argument: u64,
-}
-
-impl BlockedCall {
-    /// Reads the call in which a thread is blocked. Returns `None` if the thread is running or has exited.
-    fn read(pid: pid_t, tid: pid_t) -> Option<Self> {
-        let text = std::fs::read_to_string(format!("/proc/{pid}/task/{tid}/syscall")).ok()?;
-        // The file starts with the call's number in decimal, followed by its arguments in hexadecimal.
-        let mut words = text.split(' ');
-        let number = words.next()?.parse().ok()?;
-        let first_argument = u64::from_str_radix(words.next()?.trim_start_matches("0x"), 16).ok()?;
-        Some(Self { number, first_argument })
+        Ok(self.has_ready_threads() || self.nodes.iter().any(|node| node.signaled))
     }
 }

@@ -66,7 +66,7 @@ pub(super) struct Switches {
     /// The number of CPUs that programs see. With one CPU, threads are never switched.
     pub(super) cpus: u32,
     /// The number of single steps that the run has left. A thread that is being stepped may overdraw it.
-    steps_left: i64,
+    run_steps_left: i64,
     /// See [`MAX_SPINS`].
     spins: u32,
     /// Whether threads are suspended only where a plan asks for it.
@@ -77,6 +77,13 @@ pub(super) struct Switches {
     nodes: Vec<NodeSwitches>,
     rng: ChaCha8Rng,
     files: FileCache<FilePoints>,
+}
+
+/// The way in which a thread that is being single-stepped goes on.
+enum NextMove {
+    Step,
+    Suspend,
+    RunFreely,
 }
 
 /// See [`BUSY_PERIOD`].
@@ -105,13 +112,23 @@ impl NodeSwitches {
     fn has_suspended_thread(&self, now: Time) -> bool {
         self.ends.iter().any(|end| *end >= now)
     }
+
+    fn record_suspension(&mut self, length: Duration, end: Time) {
+        self.threads = Threads::Preempted;
+        self.suspended += length;
+        self.ends.push(end);
+    }
+
+    fn forget_ended_suspensions(&mut self, now: Time) {
+        self.ends.retain(|end| *end > now);
+    }
 }
 
 impl Switches {
     pub(super) fn new(seed: u64, nodes: usize) -> Self {
         Self {
             cpus: 1,
-            steps_left: INITIAL_STEPS,
+            run_steps_left: INITIAL_STEPS,
             spins: 0,
             is_fixed: false,
             log: Vec::new(),
@@ -123,33 +140,32 @@ impl Switches {
     }
 
     /// Returns whether another thread of a node may be suspended. One CPU stays free, or no thread could overtake the
-    /// suspended ones. Also forgets the suspensions that have ended.
-    fn may_suspend(&mut self, node: usize, now: Time) -> bool {
-        let NodeSwitches { suspended, ends, .. } = &mut self.nodes[node];
-        ends.retain(|end| *end > now);
-        let allowed = INITIAL_SUSPENSION + now.since(Time::ZERO) / SUSPENSION_ONE_IN;
-        let leaves_cpu_free = ends.len() + 1 < self.cpus as usize;
-        leaves_cpu_free && *suspended < allowed && self.spins < MAX_SPINS
+    /// suspended ones.
+    fn may_suspend(&self, node: usize, now: Time) -> bool {
+        let NodeSwitches { suspended, ends, .. } = &self.nodes[node];
+        let occupied_cpus = ends.iter().filter(|end| **end > now).count();
+        let leaves_cpu_free = occupied_cpus + 1 < self.cpus as usize;
+        let time_budget = INITIAL_SUSPENSION + now.since(Time::ZERO) / SUSPENSION_ONE_IN;
+        leaves_cpu_free && *suspended < time_budget && self.spins < MAX_SPINS
     }
 
-    /// Decides whether a thread may single-step through the instruction at `address`, and records that address as a
-    /// candidate for later breakpoints.
-    ///
-    /// A step counts against two budgets: the thread's `thread_steps` and the run's `steps_left`. Returns the thread's
-    /// new budget, or `None` if the thread must stop stepping.
-    fn charge_step(&mut self, points: &Points, address: u64, thread_steps: u32) -> Option<u32> {
+    /// Records `address` as a candidate for later breakpoints, and charges a single step through it to the budgets of
+    /// the thread and of the run. Returns false, and charges nothing, if they do not allow the step.
+    fn try_charge_step(&mut self, points: &Points, address: u64, thread_steps_left: &mut u32) -> bool {
         let is_new = points.learn(address);
         // Always explore new instructions in the program's main code and in map writes. Such a step is free for the
         // thread, and may make the run's budget negative.
-        let remaining = if is_new && points.kind_at(address) != Some(Kind::Other) {
-            thread_steps
-        } else if thread_steps > 0 && self.steps_left > 0 {
-            thread_steps - 1
-        } else {
-            return None;
-        };
-        self.steps_left -= 1;
-        Some(remaining)
+        if is_new && points.kind_at(address) != Some(Kind::Other) {
+            self.run_steps_left -= 1;
+            return true;
+        }
+
+        let is_affordable = *thread_steps_left > 0 && self.run_steps_left > 0;
+        if is_affordable {
+            *thread_steps_left -= 1;
+            self.run_steps_left -= 1;
+        }
+        is_affordable
     }
 
     /// Decides whether to step over a call of a function of this kind. Go's runtime is never stepped into.
@@ -267,30 +283,30 @@ impl Tracer {
         *points = Points::new(file.unwrap_or_default(), entry);
     }
 
-    /// Returns when a thread's sleep ends, given the requested end `due`. Both times are on the node's clock.
+    /// Returns when a thread's sleep ends, given its `requested_end`. Both times are on the node's clock.
     ///
     /// A [polling sleep](POLLING_SLEEPS) is extended, and recorded so that [`Tracer::before_turn`] can cut it short.
-    pub(super) fn extend_polling_sleep(&mut self, thread: ThreadId, call: &Call, due: Time) -> Time {
+    pub(super) fn extend_polling_sleep(&mut self, thread: ThreadId, call: &Call, requested_end: Time) -> Time {
         let node = self.threads[thread].node;
         // If the caller wants the remaining time, an interrupted sleep would report more than it was asked to take.
         let [_, remaining_address, ..] = call.arguments;
         let is_plain_sleep = call.number == libc::SYS_nanosleep && remaining_address == 0;
         if self.switches.cpus == 1 || !is_plain_sleep || self.threads(node) == Threads::Single {
-            return due;
+            return requested_end;
         }
-        let now = self.node_time(node);
-        if !POLLING_SLEEPS.contains(&due.since(now)) {
-            return due;
+        let node_time = self.node_time(node);
+        if !POLLING_SLEEPS.contains(&requested_end.since(node_time)) {
+            return requested_end;
         }
 
-        let state = &mut self.switches.nodes[node];
+        let switches = &mut self.switches.nodes[node];
         // The sleep after one that was cut short keeps its length.
-        if state.skips_next_extension {
-            state.skips_next_extension = false;
-            return due;
+        if switches.skips_next_extension {
+            switches.skips_next_extension = false;
+            return requested_end;
         }
-        state.poller = Some((thread, due));
-        now + EXTENDED_SLEEP
+        switches.poller = Some((thread, requested_end));
+        node_time + EXTENDED_SLEEP
     }
 
     /// Prepares a thread's turn. This may set a breakpoint, and may cut short another thread's extended sleep.
@@ -300,19 +316,23 @@ impl Tracer {
             self.note_thread_count(process);
             self.maybe_set_breakpoint(process);
         }
+        self.update_poller(thread)
+    }
 
-        // The poller is a thread in a short sleep that `extend_polling_sleep` has extended, typically Go's monitor.
+    /// Ends the extended sleep of a node's poller, typically Go's monitor, if the coming turn of `thread` calls for it.
+    fn update_poller(&mut self, thread: ThreadId) -> io::Result<()> {
+        let node = self.threads[thread].node;
         let node_time = self.node_time(node);
-        let state = &mut self.switches.nodes[node];
-        let Some((poller, requested_end)) = state.poller else { return Ok(()) };
+        let switches = &mut self.switches.nodes[node];
+        let Some((poller, requested_end)) = switches.poller else { return Ok(()) };
         if poller == thread {
             // The poller itself is about to run, so its sleep has ended.
-            state.poller = None;
-        } else if state.has_suspended_thread(self.now) && requested_end <= node_time {
+            switches.poller = None;
+        } else if switches.has_suspended_thread(self.now) && requested_end <= node_time {
             // Wake the poller, whose requested sleep is over. A suspended thread occupies one of Go's CPUs, and the
             // monitor is needed to share the remaining CPU among the other threads.
-            state.poller = None;
-            state.skips_next_extension = true;
+            switches.poller = None;
+            switches.skips_next_extension = true;
             self.expire(poller)?;
         }
         Ok(())
@@ -321,9 +341,9 @@ impl Tracer {
     /// Marks a process's node as multithreaded if the process has several threads.
     fn note_thread_count(&mut self, process: ProcessId) {
         let process = &self.processes[process];
-        let state = &mut self.switches.nodes[process.node];
-        if process.threads.len() > 1 && state.threads == Threads::Single {
-            state.threads = Threads::NotPreempted;
+        let switches = &mut self.switches.nodes[process.node];
+        if process.threads.len() > 1 && switches.threads == Threads::Single {
+            switches.threads = Threads::NotPreempted;
         }
     }
 
@@ -334,7 +354,12 @@ impl Tracer {
             return;
         }
 
-        if self.switches.may_suspend(node, self.now) && self.switches.rng.random_ratio(1, BREAKPOINT_ONE_IN) {
+        self.switches.nodes[node].forget_ended_suspensions(self.now);
+        if !self.switches.may_suspend(node, self.now) {
+            return;
+        }
+        let is_chosen = self.switches.rng.random_ratio(1, BREAKPOINT_ONE_IN);
+        if is_chosen {
             self.set_random_breakpoint(process);
         }
     }
@@ -343,9 +368,9 @@ impl Tracer {
     /// number of breakpoints, a random one is evicted.
     fn set_random_breakpoint(&mut self, process: ProcessId) {
         let Process { points, breakpoints, .. } = &self.processes[process];
-        let Switches { steps_left, rng, .. } = &mut self.switches;
+        let Switches { run_steps_left, rng, .. } = &mut self.switches;
         let Some(address) = points.pick(rng) else { return };
-        *steps_left += STEPS_PER_BREAKPOINT;
+        *run_steps_left += STEPS_PER_BREAKPOINT;
 
         // A random power of two as the bound makes small counts as likely as large ones.
         let step_bound = 1 << rng.random_range(0..=MAX_STEP_BITS);
@@ -375,10 +400,12 @@ impl Tracer {
         }
 
         let Process { memory, breakpoints, .. } = &mut self.processes[process];
-        if let Ok(former) = memory.read(address)
-            && former != BREAKPOINT
-            && memory.write(address, &BREAKPOINT).is_ok()
-        {
+        let Ok(former) = memory.read(address) else { return };
+        if former == BREAKPOINT {
+            return;
+        }
+        let written = memory.write(address, &BREAKPOINT);
+        if written.is_ok() {
             breakpoints.push(Breakpoint { address, former, steps, planned });
         }
     }
@@ -403,7 +430,7 @@ impl Tracer {
     }
 
     /// Handles a `SIGTRAP`. If the thread hit a breakpoint, removes and returns it, and rewinds the thread to it.
-    pub(super) fn on_trap(&mut self, thread: ThreadId) -> io::Result<Option<Breakpoint>> {
+    pub(super) fn take_hit_breakpoint(&mut self, thread: ThreadId) -> io::Result<Option<Breakpoint>> {
         let Thread { tid, process, .. } = self.threads[thread];
         let call = Call::read_outside_call(tid)?;
         let address = call.position().wrapping_sub(AFTER_BREAKPOINT);
@@ -414,7 +441,11 @@ impl Tracer {
 
     /// Suspends a thread that has hit a breakpoint, at once or after the breakpoint's number of steps. Returns how to
     /// resume the thread, or `None` if its turn has ended.
-    pub(super) fn step(&mut self, thread: ThreadId, breakpoint: Breakpoint) -> io::Result<Option<Resume>> {
+    pub(super) fn on_switch_breakpoint(
+        &mut self,
+        thread: ThreadId,
+        breakpoint: Breakpoint,
+    ) -> io::Result<Option<Resume>> {
         self.threads[thread].state = ThreadState::Running;
         let registers = Call::read_outside_call(self.threads[thread].tid)?;
         // A planned breakpoint is already on the instruction at which to suspend the thread.
@@ -433,65 +464,90 @@ impl Tracer {
         let Thread { tid, process, node, .. } = self.threads[thread];
         let mut before = *start;
         loop {
-            // Another breakpoint may hide the next instruction.
-            self.take_breakpoint(process, before.position());
-            let Process { points, memory, .. } = &self.processes[process];
-            // Go's runtime is never preempted, because its other threads would spin meanwhile.
-            if points.kind_at(before.position()) == Some(Kind::Runtime) {
-                return Ok(Some(Resume::Continue));
+            match self.prepare_step(process, &before, &mut steps) {
+                NextMove::Step => {}
+                NextMove::Suspend => return Ok(self.suspend(thread, &before, None)),
+                NextMove::RunFreely => return Ok(Some(Resume::Continue)),
             }
-            if !before.is_at_plain_instruction(memory) {
-                break;
-            }
-            let Some(remaining) = self.switches.charge_step(points, before.position(), steps) else { break };
-            steps = remaining;
 
             self.count_work(node, Work::Step);
             system::resume(tid, Until::NextInstruction, 0)?;
-            let Some(status) = self.wait_for(thread)? else { return Ok(None) };
-            if status != STEPPED {
-                // The thread has received a signal or exited.
-                return self.on_stop(thread, status);
-            }
+            let after = match self.wait_for(thread)? {
+                Some(STEPPED) => Call::read_outside_call(tid)?,
+                Some(signal_or_exit) => return self.on_stop(thread, signal_or_exit),
+                None => return Ok(None),
+            };
 
-            // To step over a call, let the thread run, and take the remaining steps when the function returns.
-            let after = Call::read_outside_call(tid)?;
-            let Process { points, memory, .. } = &self.processes[process];
-            if let Some(return_address) = on_step(&before, &after, memory)?
-                && self.switches.sample_step_over(points.kind_at(after.position()))
-            {
+            let step_over_to = self.finish_step(process, &before, &after)?;
+            if let Some(return_address) = step_over_to {
+                // The thread takes its remaining steps when the function returns.
                 self.set_breakpoint(process, return_address, steps, None);
                 return Ok(Some(Resume::Continue));
             }
             before = after;
         }
-        Ok(self.suspend(thread, &before, None))
+    }
+
+    /// Decides how a thread with these registers goes on, and charges a step to its budget of `steps`.
+    fn prepare_step(&mut self, process: ProcessId, registers: &Call, steps: &mut u32) -> NextMove {
+        let address = registers.position();
+        // Another breakpoint may hide the next instruction.
+        self.take_breakpoint(process, address);
+
+        let Process { points, memory, .. } = &self.processes[process];
+        // Go's runtime is never preempted, because its other threads would spin meanwhile.
+        if points.kind_at(address) == Some(Kind::Runtime) {
+            return NextMove::RunFreely;
+        }
+        if !registers.is_at_plain_instruction(memory) {
+            return NextMove::Suspend;
+        }
+        let was_charged = self.switches.try_charge_step(points, address, steps);
+        if was_charged { NextMove::Step } else { NextMove::Suspend }
+    }
+
+    /// Cleans up after a single step. If the step has entered a function that is chosen to be stepped over, returns
+    /// that function's return address.
+    fn finish_step(&mut self, process: ProcessId, before: &Call, after: &Call) -> io::Result<Option<u64>> {
+        let Process { points, memory, .. } = &self.processes[process];
+        let return_address = on_step(before, after, memory)?;
+        if return_address.is_none() {
+            return Ok(None);
+        }
+        let steps_over = self.switches.sample_step_over(points.kind_at(after.position()));
+        Ok(if steps_over { return_address } else { None })
     }
 
     /// Suspends a stopped thread for the `planned` time or a random one, and logs the switch. Returns how to resume the
     /// thread instead if its node has been held up enough.
     fn suspend(&mut self, thread: ThreadId, registers: &Call, planned: Option<Duration>) -> Option<Resume> {
-        let Thread { process, node, .. } = self.threads[thread];
+        let node = self.threads[thread].node;
+        self.switches.nodes[node].forget_ended_suspensions(self.now);
         if !self.switches.may_suspend(node, self.now) {
             return Some(Resume::Continue);
         }
-        self.show(thread, |observer, stop| observer.on_switch(stop));
 
-        let length = planned.unwrap_or_else(|| self.switches.sample_suspension());
-        if let Some(code) = self.code_at(process, registers.position()) {
-            let address = self.processes[process].points.in_file(registers.position());
-            self.switches.log.push((self.now, node, Switch { address, code, length }));
-        }
+        self.show(thread, |observer, stop| observer.on_switch(stop));
+        let length = match planned {
+            Some(length) => length,
+            None => self.switches.sample_suspension(),
+        };
+        self.log_switch(thread, registers.position(), length);
 
         let due = self.due(node, self.node_time(node) + length);
-        let state = &mut self.switches.nodes[node];
-        state.threads = Threads::Preempted;
-        state.suspended += length;
-        state.ends.push(due.at);
+        self.switches.nodes[node].record_suspension(length, due.at);
         let parked =
             Parked { call: *registers, waiting: Waiting::Time, due: Some(due), on_timeout: OnTimeout::Run, mask: None };
         self.park(thread, parked);
         None
+    }
+
+    /// Logs a suspension at `position`, unless that lies outside the executable, where no plan could repeat it.
+    fn log_switch(&mut self, thread: ThreadId, position: u64, length: Duration) {
+        let Thread { process, node, .. } = self.threads[thread];
+        let Some(code) = self.code_at(process, position) else { return };
+        let address = self.processes[process].points.in_file(position);
+        self.switches.log.push((self.now, node, Switch { address, code, length }));
     }
 }
 

@@ -31,6 +31,17 @@ struct Shared {
     was_signaled: bool,
 }
 
+impl Shared {
+    /// Counts a tick, and interrupts the tracer's thread `tid` if it is waiting.
+    fn tick(&mut self, pid: pid_t, tid: pid_t) {
+        self.count += 1;
+        if self.is_waiting {
+            let sent = system::signal_thread(pid, tid, signal());
+            self.was_signaled |= sent.is_ok();
+        }
+    }
+}
+
 /// Returns the signal of the ticks. Nothing else in this process uses it.
 fn signal() -> libc::c_int {
     libc::SIGRTMIN() + 9
@@ -46,6 +57,7 @@ impl Ticks {
         system::interrupt_calls_on(signal())?;
         let pid = rustix::process::getpid().as_raw_pid();
         let tid = rustix::thread::gettid().as_raw_pid();
+        // Nothing is ever sent. Dropping the ticks closes the channel, which ends the thread.
         let (alive, closed) = mpsc::channel();
         let ticks = Self { shared: Arc::default(), taken: 0, _alive: alive };
 
@@ -54,11 +66,7 @@ impl Ticks {
             // Every ptrace stop would otherwise wake this thread.
             system::block_sigchld();
             while closed.recv_timeout(Duration::from_millis(interval_ms)) == Err(RecvTimeoutError::Timeout) {
-                let mut shared = lock(&shared);
-                shared.count += 1;
-                if shared.is_waiting {
-                    shared.was_signaled |= system::signal_thread(pid, tid, signal()).is_ok();
-                }
+                lock(&shared).tick(pid, tid);
             }
         })?;
         Ok(ticks)

@@ -40,18 +40,26 @@ impl Tracer {
         if call.number == libc::SYS_timerfd_gettime {
             let [_, setting_address, ..] = call.arguments;
             self.write_timer_setting(process, setting_address, &timer, TimeFormat::Timespec)?;
-            return Ok(Decision::Return(0));
-        }
-
-        let updated = self.exchange_timer_setting(thread, call, timer)?;
-        let id = known_id.unwrap_or_else(|| self.timers.new_descriptor());
-        // The real timer stores the ID, and stays unreadable until the simulated one expires.
-        set_real(&descriptor, id, NEVER);
-        self.arm(id, updated);
-        if updated.due.is_some_and(|due| due <= self.node_time(node)) {
-            self.fire_timers()?;
+        } else {
+            let updated = self.exchange_timer_setting(thread, call, timer)?;
+            let id = match known_id {
+                Some(id) => id,
+                None => self.timers.new_descriptor(),
+            };
+            self.arm_timerfd(node, &descriptor, id, updated)?;
         }
         Ok(Decision::Return(0))
+    }
+
+    /// Gives a timerfd a new setting, and expires it at once if it is due on the clock of `node`.
+    fn arm_timerfd(&mut self, node: usize, descriptor: &OwnedFd, id: TimerId, timer: Timer) -> io::Result<()> {
+        // The real timer stores the ID, and stays unreadable until the simulated one expires.
+        disarm_real_timer(descriptor, id);
+        self.arm(id, timer);
+        if timer.due.is_some_and(|due| due <= self.node_time(node)) {
+            self.fire_timers()?;
+        }
+        Ok(())
     }
 
     /// Returns the clock ID of a timerfd, or `None` for any other file descriptor.
@@ -66,8 +74,9 @@ impl Tracer {
         if !self.timers.has_descriptors() {
             return None;
         }
-        let interval = timerfd_gettime(descriptor).ok()?.it_interval.tv_sec;
-        Some(TimerId::Descriptor(u32::try_from(interval.checked_sub(FIRST_INTERVAL)?).ok()?))
+        // The real timer's interval stores the ID, so that every duplicate of the file descriptor shows it.
+        let real_setting = timerfd_gettime(descriptor).ok()?;
+        id_from_interval(real_setting.it_interval)
     }
 
     /// Makes a timerfd readable, or deletes its timer if all of its file descriptors have been closed.
@@ -76,10 +85,13 @@ impl Tracer {
             return;
         };
         let is_match = |descriptor: &OwnedFd| self.timer_of(descriptor) == Some(id);
-        let found = find_descriptor(&self.processes, &self.nodes[node].processes, (process, fd), is_match);
-        let Some((process, fd, descriptor)) = found else { return self.timers.forget(id) };
-        set_real(&descriptor, id, PAST);
-        self.timers.move_to(id, process, fd);
+        match find_descriptor(&self.processes, &self.nodes[node].processes, (process, fd), is_match) {
+            Some((current_process, current_fd, descriptor)) => {
+                expire_real_timer(&descriptor, id);
+                self.timers.move_to(id, current_process, current_fd);
+            }
+            None => self.timers.forget(id),
+        }
     }
 
     /// Emulates a timerfd read, and returns the number of expirations. Returns `None` for any other file descriptor.
@@ -88,20 +100,39 @@ impl Tracer {
         let node_time = self.node_time(self.threads[thread].node);
         let expired = self.timers.take(id, node_time);
         if expired > 0 {
-            set_real(descriptor, id, NEVER);
+            disarm_real_timer(descriptor, id);
         }
         Some(expired)
     }
 }
 
-/// Sets the real timer behind a timerfd: to [`PAST`] to make it readable, or to [`NEVER`] to disarm it.
-fn set_real(descriptor: &OwnedFd, id: TimerId, expiration: Timespec) {
-    let TimerId::Descriptor(identity) = id else { unreachable!("only timerfds have a real timer") };
-    // The interval is too long to elapse, and only stores the timer's ID.
-    let interval = Timespec { tv_sec: FIRST_INTERVAL + i64::from(identity), tv_nsec: 0 };
-    let times = Itimerspec { it_interval: interval, it_value: expiration };
-    // If the file descriptor is no longer a timerfd, there is nothing to do.
-    if timerfd_settime(descriptor, TimerfdTimerFlags::ABSTIME, &times).is_ok() && expiration == PAST {
+/// Encodes a timerfd's ID as an interval that is too long to elapse.
+fn interval_from_id(id: TimerId) -> Timespec {
+    let TimerId::Descriptor(number) = id else { unreachable!("only timerfds have a real timer") };
+    Timespec { tv_sec: FIRST_INTERVAL + i64::from(number), tv_nsec: 0 }
+}
+
+/// Reverses `interval_from_id`. Returns `None` for an interval that encodes no ID.
+fn id_from_interval(interval: Timespec) -> Option<TimerId> {
+    let number = interval.tv_sec.checked_sub(FIRST_INTERVAL)?;
+    u32::try_from(number).ok().map(TimerId::Descriptor)
+}
+
+/// Sets the real timer behind a timerfd, and stores `id` in it.
+fn set_real_timer(descriptor: &OwnedFd, id: TimerId, expiration: Timespec) -> rustix::io::Result<()> {
+    let setting = Itimerspec { it_interval: interval_from_id(id), it_value: expiration };
+    timerfd_settime(descriptor, TimerfdTimerFlags::ABSTIME, &setting).map(drop)
+}
+
+/// Makes a timerfd unreadable. Does nothing to any other file descriptor.
+fn disarm_real_timer(descriptor: &OwnedFd, id: TimerId) {
+    set_real_timer(descriptor, id, NEVER).ok();
+}
+
+/// Makes a timerfd readable. Does nothing to any other file descriptor.
+fn expire_real_timer(descriptor: &OwnedFd, id: TimerId) {
+    let result = set_real_timer(descriptor, id, PAST);
+    if result.is_ok() {
         // The timerfd becomes readable only at the next timer interrupt, which can be late in a virtual machine. Wait
         // for it, so that virtual time does not advance in the meantime.
         let mut entries = [PollFd::new(descriptor, PollFlags::IN)];
@@ -120,7 +151,7 @@ mod tests {
         let descriptor = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC);
         let descriptor = descriptor.expect("create a timerfd");
         for _ in 0..1_000 {
-            set_real(&descriptor, TimerId::Descriptor(0), PAST);
+            expire_real_timer(&descriptor, TimerId::Descriptor(0));
             assert_eq!(rustix::io::read(&descriptor, &mut [0; 8]), Ok(8));
         }
     }

@@ -25,11 +25,12 @@ const EVENT_THREAD_OFFSET: u64 = 16;
 impl Tracer {
     /// Expires the timers that are due.
     pub(super) fn fire_timers(&mut self) -> io::Result<()> {
-        let nodes = &self.nodes;
-        for expired in self.timers.expire(self.now, &self.clocks, |node| !nodes[node].paused) {
-            let state = &mut self.nodes[expired.timer.node];
-            state.wake_reason.add(WakeReason::Activity);
-            state.signaled = true;
+        let is_running = |node: usize| !self.nodes[node].paused;
+        let expirations = self.timers.expire(self.now, &self.clocks, is_running);
+        for expired in expirations {
+            let node = &mut self.nodes[expired.timer.node];
+            node.wake_reason.add(WakeReason::Activity);
+            node.signaled = true;
             self.notify(expired)?;
         }
         Ok(())
@@ -37,19 +38,20 @@ impl Tracer {
 
     /// Notifies a program that its timer has expired.
     fn notify(&mut self, expired: Expired) -> io::Result<()> {
-        match (expired.timer.notification, expired.id) {
-            (Notification::Nothing, _) => {}
-            (Notification::Readable { .. }, id) => self.make_readable(id),
-            (Notification::Signal { process, thread, signal, value }, TimerId::Posix(_, number)) => {
+        match expired.timer.notification {
+            Notification::Nothing => {}
+            Notification::Readable { .. } => self.make_readable(expired.id),
+            Notification::Signal { process, thread, signal, value } => {
+                let TimerId::Posix(_, number) = expired.id else {
+                    // An alarm has neither a value nor an overrun count.
+                    return self.send_timer_signal(process, thread, signal, SignalInfo::by_kernel());
+                };
                 // While an earlier signal of the timer is pending, an expiration only counts as an overrun.
                 let is_overrun = expired.before > 0 && self.is_pending(process, signal);
                 if !is_overrun {
                     self.timers.on_signal(expired.id, expired.before);
                     self.send_timer_signal(process, thread, signal, SignalInfo::by_timer(number, value))?;
                 }
-            }
-            (Notification::Signal { process, thread, signal, .. }, _) => {
-                self.send_timer_signal(process, thread, signal, SignalInfo::by_kernel())?;
             }
         }
         Ok(())
@@ -93,12 +95,18 @@ impl Tracer {
                 self.write_timer_setting(process, address, &self.current_alarm(process), TimeFormat::Timeval)?;
             }
             // The other timers count CPU time. They always read as disarmed, because computation takes no virtual time.
-            (libc::SYS_setitimer, [_, _, address, ..]) | (libc::SYS_getitimer, [_, address, ..]) if address != 0 => {
-                self.processes[process].memory.write(address, &[0; size_of::<libc::itimerval>()])?;
-            }
-            _ => {}
+            (libc::SYS_setitimer, [_, _, old_address, ..]) => self.write_disarmed_setting(process, old_address)?,
+            (_, [_, address, ..]) => self.write_disarmed_setting(process, address)?,
         }
         Ok(Decision::Return(0))
+    }
+
+    /// Writes the `struct itimerval` of a disarmed timer to the tracee, unless `address` is null.
+    fn write_disarmed_setting(&self, process: ProcessId, address: u64) -> io::Result<()> {
+        if address == 0 {
+            return Ok(());
+        }
+        self.processes[process].memory.write(address, &[0; size_of::<libc::itimerval>()])
     }
 
     /// Handles `setitimer` for the real-time timer. Either pointer to a `struct itimerval` may be null.
@@ -207,12 +215,22 @@ impl Tracer {
     /// tracee if the call asks for it.
     pub(super) fn exchange_timer_setting(&self, thread: ThreadId, call: &Call, timer: Timer) -> io::Result<Timer> {
         let [_, flags, new_address, old_address, ..] = call.arguments;
-        let process = self.threads[thread].process;
-        let memory = &self.processes[process].memory;
-        let (seconds, nanos) = memory.read_pair(new_address)?;
+        // The new setting is read first, because both addresses may be the same.
+        let updated = self.read_timer_setting(thread, new_address, flags, timer)?;
+        if old_address != 0 {
+            self.write_timer_setting(self.threads[thread].process, old_address, &timer, TimeFormat::Timespec)?;
+        }
+        Ok(updated)
+    }
+
+    /// Returns `timer` with the setting in the `struct itimerspec` at `address`.
+    fn read_timer_setting(&self, thread: ThreadId, address: u64, flags: u64, timer: Timer) -> io::Result<Timer> {
+        let memory = &self.processes[self.threads[thread].process].memory;
+        let (seconds, nanos) = memory.read_pair(address)?;
+        // A field that does not fit, such as a negative one, counts as zero.
         let interval = Duration::new(seconds.try_into().unwrap_or(0), nanos.try_into().unwrap_or(0));
 
-        let value_address = new_address + VALUE_OFFSET;
+        let value_address = address + VALUE_OFFSET;
         let disarms = memory.read_pair(value_address)? == (0, 0);
         let is_absolute = flags & ABSOLUTE != 0;
         let due = if disarms {
@@ -222,10 +240,6 @@ impl Tracer {
         } else {
             self.read_relative_time(thread, value_address)?
         };
-
-        if old_address != 0 {
-            self.write_timer_setting(process, old_address, &timer, TimeFormat::Timespec)?;
-        }
         Ok(timer.set(due, interval, is_absolute))
     }
 

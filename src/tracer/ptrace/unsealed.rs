@@ -40,9 +40,18 @@ impl Gap {
     }
 }
 
-/// The node that first used each gap, and the first files that were affected, up to one more than can be named.
+/// The uses of one gap.
+#[derive(Debug, Clone)]
+struct GapUses {
+    first_node: String,
+    /// The first files that were affected, up to `MAX_NAMED_FILES`.
+    paths: Vec<PathBuf>,
+    has_more_paths: bool,
+}
+
+/// The gaps that a run has used.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Unsealed(BTreeMap<Gap, (String, Vec<PathBuf>)>);
+pub(super) struct Unsealed(BTreeMap<Gap, GapUses>);
 
 impl Unsealed {
     /// Records that a node has changed a file of the host.
@@ -65,25 +74,31 @@ impl Unsealed {
         self.record(Gap::Ipc, node, "".as_ref());
     }
 
+    /// Records that a node has used a gap on a file. Only the first node and the first files are kept for the note.
     fn record(&mut self, gap: Gap, node: &str, path: &Path) {
-        let (_, paths) = self.0.entry(gap).or_insert_with(|| (node.to_owned(), Vec::new()));
-        if paths.len() <= MAX_NAMED_FILES && !paths.iter().any(|known| known == path) {
-            paths.push(path.to_owned());
+        let first_use = || GapUses { first_node: node.to_owned(), paths: Vec::new(), has_more_paths: false };
+        let uses = self.0.entry(gap).or_insert_with(first_use);
+        if uses.has_more_paths || uses.paths.iter().any(|known| known == path) {
+            return;
+        }
+        if uses.paths.len() < MAX_NAMED_FILES {
+            uses.paths.push(path.to_owned());
+        } else {
+            uses.has_more_paths = true;
         }
     }
 
     /// Returns one note for each gap. It describes the first file, and lists the others.
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
-        self.0.iter().map(|(gap, (node, paths))| {
-            let named = &paths[..paths.len().min(MAX_NAMED_FILES)];
-            let (first, others) = named.split_first().expect("a gap is recorded with a path");
-            let note = gap.describe(node, first);
+        self.0.iter().map(|(gap, uses)| {
+            let (first, others) = uses.paths.split_first().expect("a gap is recorded with a path");
+            let note = gap.describe(&uses.first_node, first);
             if others.is_empty() {
                 return note;
             }
 
             let other_paths: Vec<_> = others.iter().map(|path| path.to_string_lossy()).collect();
-            let more = if paths.len() > named.len() { " and more" } else { "" };
+            let more = if uses.has_more_paths { " and more" } else { "" };
             format!("{note}. The same applies to {}{more}", other_paths.join(", "))
         })
     }

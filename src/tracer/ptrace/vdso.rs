@@ -97,8 +97,9 @@ fn patches() -> Option<Patches> {
     let mut writes = vec![(clock_offset as u64, clock_code), (prologue_offset as u64, PROLOGUE.to_vec())];
     for (name, replacement) in FUNCTIONS {
         let Some(symbol) = symbols.find(name) else { continue };
-        let code = replacement.code(i32::try_from(symbol.offset).ok()?, i32::try_from(clock_offset).ok()?);
-        writes.push((symbol.offset, code));
+        let function_start = i32::try_from(symbol.offset).ok()?;
+        let jump_target = i32::try_from(clock_offset).ok()?;
+        writes.push((symbol.offset, replacement.code(function_start, jump_target)));
     }
     Some(Patches {
         writes,

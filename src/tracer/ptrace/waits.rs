@@ -7,7 +7,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::Tracer;
 use super::memory::Memory;
-use super::process::{Decision, OnTimeout, PollEvent, Thread, ThreadId, ThreadState, Waiting};
+use super::process::{Decision, OnTimeout, PollEvent, Process, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::{Call, calls};
 use crate::kernel::descriptors::{self, Blocking, DescriptorKind, WaitOutcome, WakeReason};
 use crate::kernel::polling::FREE_POLLS;
@@ -50,7 +50,7 @@ impl Tracer {
         let due = if call.number == libc::SYS_epoll_pwait2 {
             self.read_relative_time(thread, timeout)?
         } else {
-            self.after_ms(thread, timeout)
+            self.deadline_after_ms(thread, timeout)
         };
         let mask_address = if call.number == calls::SYS_epoll_wait { 0 } else { mask_argument };
 
@@ -67,7 +67,7 @@ impl Tracer {
         let [entries, count, timeout, mask_argument, ..] = call.arguments;
         let (due, mask_address) = if call.number == calls::SYS_poll {
             // `poll` takes its timeout in milliseconds, and has no signal mask.
-            (self.after_ms(thread, timeout), 0)
+            (self.deadline_after_ms(thread, timeout), 0)
         } else {
             (self.read_relative_time(thread, timeout)?, mask_argument)
         };
@@ -96,24 +96,10 @@ impl Tracer {
         let has_mask = call.number == libc::SYS_pselect6 && mask_argument != 0;
         let mask_address = if has_mask { process.memory.read_u64(mask_argument)? } else { 0 };
 
-        // An `fd_set` has one bit for each file descriptor, in whole words.
-        let set_bytes = count.div_ceil(u64::BITS as usize) * size_of::<u64>();
-        let mut wanted = Vec::new();
-        for (address, events) in [(reads, PollFlags::IN), (writes, PollFlags::OUT), (errors, PollFlags::PRI)] {
-            if address == 0 {
-                continue;
-            }
-            let mut set = vec![0; set_bytes];
-            process.memory.read_into(address, &mut set)?;
-            for fd in (0..count).filter(|fd| is_in_fd_set(&set, *fd)) {
-                let fd = i32::try_from(fd).expect("the count is at most `MAX_SELECTED`");
-                // Let the kernel report a closed file descriptor.
-                let Some(descriptor) = process.shared_descriptor(fd)? else { return Ok(Decision::Pass) };
-                wanted.push((descriptor, events));
-            }
-        }
-
-        let on_timeout = OnTimeout::NoneSelected { sets: [reads, writes, errors], bytes: set_bytes };
+        let sets = [reads, writes, errors];
+        // Let the kernel report a closed file descriptor.
+        let Some(wanted) = read_fd_sets(process, sets, count)? else { return Ok(Decision::Pass) };
+        let on_timeout = OnTimeout::NoneSelected { sets, bytes: fd_set_bytes(count) };
         self.wait_for_descriptors(thread, wanted, due, on_timeout, mask_address)
     }
 
@@ -130,12 +116,16 @@ impl Tracer {
         let Thread { process, node, .. } = self.threads[thread];
         self.exchange_at_once()?;
         let blocking = due.map_or(Blocking::Forever, Blocking::Until);
-        let outcome = descriptors::call(self.is_ready(thread, &wanted)?, blocking, self.node_time(node));
+        let is_ready = self.is_ready(thread, &wanted)?;
+        let outcome = descriptors::call(is_ready, blocking, self.node_time(node));
 
-        let has_mask = mask_address != 0 && outcome != WaitOutcome::Runs;
-        let mask = if has_mask { Some(self.processes[process].memory.read_u64(mask_address)?) } else { None };
-        // The call's mask may unblock a signal that is already pending.
-        self.nodes[node].signaled |= has_mask;
+        // If the call runs at once, the kernel applies the mask.
+        let mut mask = None;
+        if mask_address != 0 && outcome != WaitOutcome::Runs {
+            mask = Some(self.processes[process].memory.read_u64(mask_address)?);
+            // The mask may unblock a signal that is already pending.
+            self.nodes[node].signaled = true;
+        }
         Ok(self.decide_wait(thread, outcome, Waiting::Descriptors(wanted, DescriptorKind::Other), on_timeout, mask))
     }
 
@@ -184,7 +174,7 @@ impl Tracer {
     }
 
     /// Returns the deadline for a timeout in milliseconds, or `None` if the timeout is negative and therefore infinite.
-    fn after_ms(&self, thread: ThreadId, timeout: u64) -> Option<Time> {
+    fn deadline_after_ms(&self, thread: ThreadId, timeout: u64) -> Option<Time> {
         let milliseconds = u64::try_from(timeout as i32).ok()?;
         Some(self.node_time(self.threads[thread].node) + Duration::from_millis(milliseconds))
     }
@@ -203,12 +193,7 @@ impl Tracer {
         let mut ready = Vec::new();
         let mut has_continued = false;
         for thread in self.threads_of(node) {
-            has_continued |= self.continue_events_call(thread)?;
-            if self.continue_operation(thread)? {
-                // The data that has moved may be the event for which an earlier thread waits.
-                self.nodes[node].wake_reason.add(WakeReason::Activity);
-                has_continued = true;
-            }
+            has_continued |= self.continue_emulated_io(thread)?;
             if self.has_become_ready(thread, wake_reason)? {
                 ready.push(thread);
             }
@@ -218,15 +203,27 @@ impl Tracer {
             self.run_readable(*thread)?;
         }
 
+        // With several ready threads, one may take another's data, so each has to poll again.
         if let [only_thread] = ready[..] {
-            self.keep_poll_of_stdin(only_thread);
+            self.skip_next_poll_of_stdin(only_thread);
         }
         Ok(has_continued || !ready.is_empty())
     }
 
-    /// Saves the second poll before a thread's turn if the thread was woken to read stdin. The data stays there until
+    /// Continues the `io_getevents` or the transfer in which a thread is parked. Returns whether it made progress.
+    fn continue_emulated_io(&mut self, thread: ThreadId) -> io::Result<bool> {
+        let has_events = self.continue_events_call(thread)?;
+        let has_transferred = self.continue_operation(thread)?;
+        if has_transferred {
+            // The data that has moved may be the event for which another thread waits.
+            self.nodes[self.threads[thread].node].wake_reason.add(WakeReason::Activity);
+        }
+        Ok(has_events || has_transferred)
+    }
+
+    /// Skips the second poll before a thread's turn if the thread was woken to read stdin. The data stays there until
     /// some thread runs, which only an untracked thread can do unnoticed.
-    fn keep_poll_of_stdin(&mut self, thread: ThreadId) {
+    fn skip_next_poll_of_stdin(&mut self, thread: ThreadId) {
         let Some(woken) = &self.threads[thread].woken else { return };
         let reads_stdin = matches!(woken.waiting, Waiting::Descriptors(_, DescriptorKind::Input));
         if reads_stdin && self.untracked.is_empty() {
@@ -245,15 +242,12 @@ impl Tracer {
     /// Handles `nanosleep` and `clock_nanosleep`.
     pub(super) fn sleep_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let node = self.threads[thread].node;
-        let due = if call.number == libc::SYS_nanosleep {
-            self.read_relative_time(thread, call.arguments[0])?
-        } else {
-            let [clock, flags, time_address, ..] = call.arguments;
-            if flags & ABSOLUTE == 0 {
-                self.read_relative_time(thread, time_address)?
-            } else {
+        let due = match (call.number, call.arguments) {
+            (libc::SYS_nanosleep, [duration_address, ..]) => self.read_relative_time(thread, duration_address)?,
+            (_, [clock, flags, time_address, ..]) if flags & ABSOLUTE != 0 => {
                 self.read_absolute_time(thread, time_address, clock as i32)?
             }
+            (_, [_, _, duration_address, ..]) => self.read_relative_time(thread, duration_address)?,
         };
 
         // A sleep that takes no time counts as polling.
@@ -279,6 +273,34 @@ pub(super) fn clear_poll_events(memory: &Memory, entries: u64, count: u64) -> io
         memory.write(entry + REVENTS_OFFSET, &0_i16.to_ne_bytes())?;
     }
     Ok(())
+}
+
+/// Reads the events that `select` awaits on the first `count` file descriptors, given the addresses of its three sets.
+/// Returns `None` if a set contains a closed file descriptor.
+fn read_fd_sets(
+    process: &Process,
+    [reads, writes, errors]: [u64; 3],
+    count: usize,
+) -> io::Result<Option<Vec<PollEvent>>> {
+    let mut wanted = Vec::new();
+    for (address, events) in [(reads, PollFlags::IN), (writes, PollFlags::OUT), (errors, PollFlags::PRI)] {
+        if address == 0 {
+            continue;
+        }
+        let mut set = vec![0; fd_set_bytes(count)];
+        process.memory.read_into(address, &mut set)?;
+        for fd in (0..count).filter(|fd| is_in_fd_set(&set, *fd)) {
+            let fd = i32::try_from(fd).expect("the count is at most `MAX_SELECTED`");
+            let Some(descriptor) = process.shared_descriptor(fd)? else { return Ok(None) };
+            wanted.push((descriptor, events));
+        }
+    }
+    Ok(Some(wanted))
+}
+
+/// Returns the size of an `fd_set`, which has one bit for each of `count` file descriptors, in whole words.
+const fn fd_set_bytes(count: usize) -> usize {
+    count.div_ceil(u64::BITS as usize) * size_of::<u64>()
 }
 
 /// Like `FD_ISSET`. A file descriptor beyond the end of the set is not in it.
