@@ -99,7 +99,7 @@ enum ReportingCommand {
 impl ReportingCommand {
     /// Returns the command's `--config` argument. Returns `None` for the commands that validate no values from a
     /// configuration file.
-    fn config_file(&mut self) -> Option<&mut ConfigFile> {
+    fn config_file_mut(&mut self) -> Option<&mut ConfigFile> {
         match self {
             Self::Test(arguments) => Some(&mut arguments.config),
             Self::Check(arguments) => Some(&mut arguments.config),
@@ -169,23 +169,23 @@ impl Output<'_> {
 /// Runs `gloomers` with the arguments of this process.
 #[must_use]
 pub fn main() -> ExitCode {
-    let mut arguments: Vec<_> = std::env::args_os().skip(1).collect();
-    let is_node = arguments.first().is_some_and(|first| first == "node");
+    let mut words: Vec<_> = std::env::args_os().skip(1).collect();
+    let is_node = words.first().is_some_and(|first| first == "node");
     if is_node {
-        separate_node_arguments(&mut arguments);
+        separate_node_arguments(&mut words);
     }
 
-    match command(&arguments) {
-        Ok(Subcommands::Node(arguments)) => node(arguments),
+    match command(&words) {
+        Ok(Subcommands::Node(arguments)) => run_node(arguments),
         Ok(Subcommands::RunServer(arguments)) => server::run(&arguments),
+        Ok(Subcommands::Reporting(command)) => {
+            withhold_descriptors();
+            with_report_output(|output| run_supervised(command, output))
+        }
         // A node must print nothing but protocol messages to stdout.
         Err(Rejection::Errors(errors)) if is_node => {
             errors.iter().for_each(warn);
             ExitCode::from(BAD_ARGUMENTS)
-        }
-        Ok(Subcommands::Reporting(command)) => {
-            withhold_descriptors();
-            with_report_output(|output| run_supervised(command, output))
         }
         Err(rejection) => with_report_output(|output| reject(&rejection, output)),
     }
@@ -199,45 +199,54 @@ fn separate_node_arguments(words: &mut Vec<OsString>) {
     }
 }
 
-/// Parses the arguments that follow `gloomers`. If the user seems to have left out the subcommand, the error suggests a
-/// corrected command line.
+/// Parses the arguments that follow `gloomers`.
 fn command(words: &[OsString]) -> Result<Subcommands, Rejection> {
-    match parse(words.iter().cloned()) {
-        Ok((Gloomers { mut command }, origins)) => {
-            // Remember which options came from a configuration file, so that later errors can name their lines.
-            if let Subcommands::Reporting(reporting) = &mut command
-                && let Some(file) = reporting.config_file()
-            {
-                file.origins = origins;
-            }
-            Ok(command)
-        }
-        Err(Rejection::Errors(errors)) => match suggest_command(&Gloomers::command(), words) {
-            Some(suggestion) => Err(Rejection::error(suggestion)),
-            None => Err(Rejection::Errors(errors)),
-        },
-        Err(help) => Err(help),
+    let (Gloomers { mut command }, origins) =
+        parse(words.iter().cloned()).map_err(|rejection| with_suggested_command(rejection, words))?;
+
+    // Remember which options came from a configuration file, so that later errors can name their lines.
+    if let Subcommands::Reporting(reporting) = &mut command
+        && let Some(file) = reporting.config_file_mut()
+    {
+        file.origins = origins;
     }
+    Ok(command)
+}
+
+/// Replaces parse errors with a corrected command line, if `words` seem to lack their subcommand.
+fn with_suggested_command(rejection: Rejection, words: &[OsString]) -> Rejection {
+    if matches!(rejection, Rejection::Errors(_))
+        && let Some(suggestion) = suggest_command(&Gloomers::command(), words)
+    {
+        return Rejection::error(suggestion);
+    }
+    rejection
 }
 
 /// Runs a command that prints its report to stdout, falling back to stderr if stdout fails.
 fn with_report_output(command: impl FnOnce(&mut Output<'_>) -> io::Result<u8>) -> ExitCode {
-    // Catching SIGXFSZ turns an exceeded file size limit into a write error, like a full disk. By default the signal
-    // would kill this process.
-    signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::new(AtomicBool::new(false))).ok();
+    catch_file_size_signal();
 
-    let mut out = ReportWriter::new(io::stdout().lock(), io::stderr()).on(output::screen());
-    let mut output = Output { writer: &mut out, screen: output::screen(), store: ROOT.as_ref() };
+    let mut writer = ReportWriter::new(io::stdout().lock(), io::stderr()).on(output::screen());
+    let mut output = Output { writer: &mut writer, screen: output::screen(), store: ROOT.as_ref() };
     let status = command(&mut output).unwrap_or_else(|error| {
         warn(error);
         BROKEN
     });
-    out.flush().ok();
+    // A `ReportWriter` handles its own errors, so flushing cannot fail.
+    writer.flush().ok();
     ExitCode::from(status)
 }
 
+/// Tries to catch SIGXFSZ, which turns an exceeded file size limit into a write error, like a full disk. By default the
+/// signal would kill this process.
+fn catch_file_size_signal() {
+    let unread_flag = Arc::new(AtomicBool::new(false));
+    signal_hook::flag::register(signal_hook::consts::SIGXFSZ, unread_flag).ok();
+}
+
 /// Runs the built-in node of a workload on stdin and stdout.
-fn node(NodeArguments { workload, arguments }: NodeArguments) -> ExitCode {
+fn run_node(NodeArguments { workload, arguments }: NodeArguments) -> ExitCode {
     if let Some(node) = WorkloadKind::named(&workload).ok().and_then(WorkloadKind::node) {
         return node.run_with(&mut arguments.into_iter());
     }

@@ -98,13 +98,13 @@ struct Plan {
     challenges: Vec<&'static Challenge>,
 }
 
-/// Returns the result of a challenge for a submission. A table asks for each result once, row by row.
-type Results<'a> = dyn FnMut(&Challenge, &Submission, &Output<'_>) -> io::Result<ChallengeRun> + 'a;
+/// Runs a challenge for a submission, or returns its finished run. A table asks for each run once, row by row.
+type RunSource<'a> = dyn FnMut(&Challenge, &Submission, &Output<'_>) -> io::Result<ChallengeRun> + 'a;
 
 /// Runs the challenges and prints the table. An unmet challenge gives the same exit status as an invalid test.
 pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_>) -> io::Result<u8> {
-    let (plan, mut runner) = match read(arguments) {
-        Ok(read) => read,
+    let (plan, mut runner) = match prepare(arguments) {
+        Ok(prepared) => prepared,
         // Errors are plain text even with --markdown; the exit status tells the caller that no table was printed.
         Err(rejection) => return reject(&rejection, output),
     };
@@ -114,46 +114,38 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
     }
     json_lines::clear(arguments.files.json.json_file.as_deref());
 
-    let format = arguments.table_format();
-    let runs = if arguments.json {
-        // Printing the table is what runs the challenges, but stdout is reserved for JSON.
-        let mut discarded = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
-        plan.run(&runner, format, &mut discarded)?
-    } else {
-        plan.run(&runner, format, output)?
-    };
+    let runs = plan.run(&runner, arguments, output)?;
     if runs.iter().any(|run| run.status() == INTERRUPTED) {
         return Ok(INTERRUPTED);
     }
 
     let write_errors = plan.export(&runs, runner.seed, arguments, output)?;
-    if arguments.json {
-        write_errors.iter().for_each(warn);
-    } else {
-        write_notes(&write_errors, format, output)?;
-    }
+    print_write_errors(&write_errors, arguments, output)?;
     let worst_status = runs.iter().map(ChallengeRun::status).max().unwrap_or(VALID);
     Ok(if write_errors.is_empty() { worst_status } else { BROKEN })
 }
 
+/// Prints the errors below the table, or to stderr if stdout is reserved for JSON.
+fn print_write_errors(errors: &[String], arguments: &ChallengesArguments, output: &mut Output<'_>) -> io::Result<()> {
+    if arguments.json {
+        errors.iter().for_each(warn);
+        return Ok(());
+    }
+    write_notes(errors, arguments.table_format(), output)
+}
+
 /// Validates the arguments, and prints any notes on them to stderr. The runner has no signal handlers yet.
-fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Rejection> {
+fn prepare(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Rejection> {
     let mut reader = OptionReader::for_file(&arguments.config);
     let defaults = TestConfig { seed: 1, virtual_time: true, ..TestConfig::default() };
     let given = reader.table(&arguments.table, defaults);
     reader.ranges(&given);
     let check_timeout = reader.check_timeout(&arguments.check_timeout);
-    if !given.test.virtual_time {
-        for (option, _) in virtual_time_options(&given) {
-            reader.add_error(format!("--{} cannot be used with --real", option.name));
-        }
-    }
+    reader.add_errors(real_time_conflicts(&given));
     reader.check()?;
 
-    let plan = Plan {
-        submissions: submissions(arguments).map_err(Rejection::error)?,
-        challenges: chosen(&arguments.only).map_err(Rejection::error)?,
-    };
+    let plan = Plan::from_arguments(arguments)?;
+    // `given.test` names no program, so its notes hold only for the built-in nodes.
     if !plan.has_programs() {
         given.notes(&given.test).iter().for_each(warn);
     }
@@ -174,6 +166,14 @@ fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Reje
     Ok((plan, runner))
 }
 
+/// Returns an error for each option that needs virtual time, if the user has asked for real time.
+fn real_time_conflicts(given: &Overrides) -> Vec<String> {
+    if given.test.virtual_time {
+        return Vec::new();
+    }
+    virtual_time_options(given).map(|(option, _)| format!("--{} cannot be used with --real", option.name)).collect()
+}
+
 /// Returns the `given` options that need virtual time, with their values. Only the seed and the clock do not need it.
 fn virtual_time_options(given: &Overrides) -> impl Iterator<Item = (&'static options::TestOption, &str)> {
     options::all()
@@ -189,6 +189,13 @@ fn forwarded_options(given: &Overrides) -> Vec<String> {
 }
 
 impl Plan {
+    fn from_arguments(arguments: &ChallengesArguments) -> Result<Self, Rejection> {
+        Ok(Self {
+            submissions: find_submissions(arguments).map_err(Rejection::error)?,
+            challenges: chosen(&arguments.only).map_err(Rejection::error)?,
+        })
+    }
+
     fn has_programs(&self) -> bool {
         self.submissions.iter().any(|submission| submission.programs.is_some())
     }
@@ -197,8 +204,23 @@ impl Plan {
         self.submissions.len() > 1
     }
 
-    /// Runs the challenges, and prints each result in the table as soon as it is known. Returns the runs row by row.
+    /// Runs the challenges, and prints the table unless stdout is reserved for JSON. Returns the runs row by row.
     fn run(
+        &self,
+        runner: &ChallengeRunner,
+        arguments: &ChallengesArguments,
+        output: &mut Output<'_>,
+    ) -> io::Result<Vec<ChallengeRun>> {
+        let format = arguments.table_format();
+        if arguments.json {
+            let mut discarded = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
+            return self.run_with_table(runner, format, &mut discarded);
+        }
+        self.run_with_table(runner, format, output)
+    }
+
+    /// Runs the challenges, and prints each result in the table as soon as it is known. Returns the runs row by row.
+    fn run_with_table(
         &self,
         runner: &ChallengeRunner,
         format: TableFormat,
@@ -229,10 +251,15 @@ impl Plan {
     }
 
     /// Prints the table. It ends early at a challenge that was interrupted.
-    fn print_table(&self, results: &mut Results<'_>, format: TableFormat, output: &mut Output<'_>) -> io::Result<()> {
+    fn print_table(
+        &self,
+        obtain_run: &mut RunSource<'_>,
+        format: TableFormat,
+        output: &mut Output<'_>,
+    ) -> io::Result<()> {
         match &*self.submissions {
-            [submission] => print_challenge_table(results, submission, &self.challenges, format, output),
-            submissions => print_class_table(results, submissions, &self.challenges, format, output),
+            [submission] => print_challenge_table(obtain_run, submission, &self.challenges, format, output),
+            submissions => print_class_table(obtain_run, submissions, &self.challenges, format, output),
         }
     }
 
@@ -245,34 +272,41 @@ impl Plan {
         arguments: &ChallengesArguments,
         output: &mut Output<'_>,
     ) -> io::Result<Vec<String>> {
-        let mut suites = Vec::new();
-        let mut json = Vec::new();
-        let rows = runs.chunks(self.challenges.len());
-        for (submission, row) in self.submissions.iter().zip(rows) {
-            suites.push(junit_suite(submission, row, seed));
-            let name = if self.is_class() { Some(submission.name.as_str()) } else { None };
-            json.extend(row.iter().map(|run| run.to_json(name)));
-        }
+        let suites: Vec<_> = self.rows(runs).map(|(submission, row)| junit_suite(submission, row, seed)).collect();
+        let json = self.to_json_lines(runs);
         let section = self.markdown_section(runs, output.store)?;
 
         if arguments.json {
-            writeln!(output.writer, "{}", json.join("\n"))?;
+            writeln!(output.writer, "{json}")?;
         }
         let files = &arguments.files;
-        let errors = [
-            json_lines::append(files.json.json_file.as_deref(), || json.join("\n")),
-            markdown::write(files.markdown_file.as_deref(), || section),
-            junit::write(&suites, files.junit.as_deref()),
-        ];
-        Ok(errors.into_iter().flatten().collect())
+        let json_error = json_lines::append(files.json.json_file.as_deref(), || json);
+        let markdown_error = markdown::write(files.markdown_file.as_deref(), || section);
+        let junit_error = junit::write(&suites, files.junit.as_deref());
+        Ok([json_error, markdown_error, junit_error].into_iter().flatten().collect())
+    }
+
+    /// Pairs each submission with its part of the finished `runs`, which holds one run for each challenge.
+    fn rows<'a>(&'a self, runs: &'a [ChallengeRun]) -> impl Iterator<Item = (&'a Submission, &'a [ChallengeRun])> {
+        self.submissions.iter().zip(runs.chunks(self.challenges.len()))
+    }
+
+    /// Formats each of the finished `runs` as a line of JSON.
+    fn to_json_lines(&self, runs: &[ChallengeRun]) -> String {
+        let mut lines = Vec::new();
+        for (submission, row) in self.rows(runs) {
+            let name = if self.is_class() { Some(submission.name.as_str()) } else { None };
+            lines.extend(row.iter().map(|run| run.to_json(name)));
+        }
+        lines.join("\n")
     }
 
     /// Formats the table of the finished `runs` for a job summary.
     fn markdown_section(&self, runs: &[ChallengeRun], store: &Path) -> io::Result<String> {
         // The table asks for the results in the order in which they were run.
-        let mut runs = runs.iter().cloned();
+        let mut unprinted = runs.iter().cloned();
         let mut next_run =
-            |_: &Challenge, _: &Submission, _: &Output<'_>| Ok(runs.next().expect("every challenge ran"));
+            |_: &Challenge, _: &Submission, _: &Output<'_>| Ok(unprinted.next().expect("every challenge ran"));
 
         let mut table = Vec::new();
         let mut output = Output { writer: &mut table, screen: Screen::Redirected, store };
@@ -292,7 +326,7 @@ fn junit_suite(submission: &Submission, runs: &[ChallengeRun], seed: u64) -> Sui
 }
 
 /// Finds the programs to test.
-fn submissions(arguments: &ChallengesArguments) -> Result<Vec<Submission>, ProgramsError> {
+fn find_submissions(arguments: &ChallengesArguments) -> Result<Vec<Submission>, ProgramsError> {
     let programs = match (arguments.bin_dir.as_slice(), &arguments.manifest) {
         ([], None) => None,
         ([], Some(file)) => Some(Programs::from_manifest(file)?),
@@ -313,19 +347,24 @@ fn class_submissions(folders: &[PathBuf]) -> Result<Vec<Submission>, ProgramsErr
 
 /// Strips the common parent folder from the paths, of which there must be at least one.
 fn distinct_parts(paths: &[PathBuf]) -> Vec<String> {
-    let parents: Vec<&Path> = paths.iter().map(|path| path.parent().unwrap_or(Path::new(""))).collect();
-    let mut common = parents[0].to_owned();
-    while !parents.iter().all(|parent| parent.starts_with(&common)) {
-        common.pop();
-    }
-
+    let common = common_parent(paths);
     let mut names = Vec::new();
     for path in paths {
         // Collecting the components removes a trailing slash.
-        let distinct: PathBuf = path.strip_prefix(&common).unwrap_or(path).components().collect();
+        let distinct: PathBuf = path.strip_prefix(common).unwrap_or(path).components().collect();
         names.push(distinct.display().to_string());
     }
     names
+}
+
+/// Returns the deepest folder that contains all `paths`, or the empty path if there is none. `paths` must not be empty.
+fn common_parent(paths: &[PathBuf]) -> &Path {
+    let parents: Vec<&Path> = paths.iter().map(|path| path.parent().unwrap_or(Path::new(""))).collect();
+    let mut common = parents[0];
+    while !parents.iter().all(|parent| parent.starts_with(common)) {
+        common = common.parent().unwrap_or(common);
+    }
+    common
 }
 
 /// Returns the challenges that match any of the `requested` names, or all challenges if there are no names.
@@ -336,13 +375,14 @@ fn chosen(requested: &[String]) -> Result<Vec<&'static Challenge>, UnknownChalle
     if let Some(unknown) = requested.iter().find(|name| names::first_match(name).is_none()) {
         return Err(UnknownChallenge(unknown.clone()));
     }
-    let is_requested = |challenge: &&Challenge| names::names(challenge).iter().any(|name| requested.contains(name));
+    let is_requested =
+        |challenge: &&Challenge| names::program_names(challenge).iter().any(|name| requested.contains(name));
     Ok(ALL.iter().filter(is_requested).collect())
 }
 
 /// Prints a table with one row per challenge, followed by notes and a total. It ends early after an interruption.
 fn print_challenge_table(
-    results: &mut Results<'_>,
+    obtain_run: &mut RunSource<'_>,
     submission: &Submission,
     challenges: &[&'static Challenge],
     format: TableFormat,
@@ -354,7 +394,7 @@ fn print_challenge_table(
     let mut runs = Vec::new();
     let mut notes = Vec::new();
     for challenge in challenges {
-        let run = results(challenge, submission, output)?;
+        let run = obtain_run(challenge, submission, output)?;
         write!(output.writer, "{}", table.row(&run.challenge, &run.command, run.result_or_grade()))?;
         output.writer.flush()?;
         if matches!(run.result, Err(NotRun::Interrupted)) {
@@ -367,7 +407,7 @@ fn print_challenge_table(
 
     write_notes(&notes, format, output)?;
     if format == TableFormat::Text {
-        writeln!(output.writer, "\n{}", total(&runs))?;
+        writeln!(output.writer, "\n{}", total_line(&runs))?;
     }
     write_unused(submission, format, output)
 }
@@ -386,7 +426,7 @@ fn failure_notes(run: &ChallengeRun, format: TableFormat) -> Vec<String> {
 }
 
 /// Returns a line such as `3 of 19 met, 15 without a program`.
-fn total(runs: &[ChallengeRun]) -> String {
+fn total_line(runs: &[ChallengeRun]) -> String {
     let met = runs.iter().filter(|run| run.is_met()).count();
     let missing = runs.iter().filter(|run| matches!(run.result, Err(NotRun::NoProgram))).count();
     let missing_clause = if missing > 0 { format!(", {missing} without a program") } else { String::new() };
@@ -395,7 +435,7 @@ fn total(runs: &[ChallengeRun]) -> String {
 
 /// Prints a table with one row per submission and one column per challenge. It ends early after an interruption.
 fn print_class_table(
-    results: &mut Results<'_>,
+    obtain_run: &mut RunSource<'_>,
     submissions: &[Submission],
     challenges: &[&'static Challenge],
     format: TableFormat,
@@ -411,7 +451,7 @@ fn print_class_table(
         for challenge in challenges {
             // Show the unfinished row while the next challenge runs.
             output.writer.flush()?;
-            let run = results(challenge, submission, output)?;
+            let run = obtain_run(challenge, submission, output)?;
             if matches!(run.result, Err(NotRun::Interrupted)) {
                 return writeln!(output.writer);
             }
@@ -442,7 +482,7 @@ fn class_notes(submission: &Submission, run: &ChallengeRun) -> Vec<String> {
 
 /// Lists the files that matched no challenge, and explains how to name them.
 fn write_unused(submission: &Submission, format: TableFormat, output: &mut Output<'_>) -> io::Result<()> {
-    let Some(unused) = submission.programs.as_ref().and_then(Programs::unused) else { return Ok(()) };
+    let Some(unused) = submission.programs.as_ref().and_then(Programs::describe_unused) else { return Ok(()) };
     write_notes(&[unused, NAMING_HINT.to_owned()], format, output)
 }
 

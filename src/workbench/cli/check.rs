@@ -135,18 +135,22 @@ pub(super) fn check(arguments: &CheckArguments, output: &mut Output<'_>) -> io::
 
     json_lines::clear(plan.report.json_file.as_deref());
     let verdicts = plan.check_all(paths, output)?;
-    plan.write_errors.extend(junit::write(&plan.suites, plan.report.junit.as_deref()));
+    let junit_error = junit::write(&plan.suites, plan.report.junit.as_deref());
+    plan.write_errors.extend(junit_error);
+
     if !plan.write_errors.is_empty() {
         plan.write_errors.iter().for_each(warn);
         return Ok(BROKEN);
     }
+    Ok(worst_status(&verdicts))
+}
 
-    let has_unchecked_history = verdicts.contains(&None);
-    if has_unchecked_history {
-        return Ok(BAD_ARGUMENTS);
+/// Returns the exit status for the worst of the `verdicts`, in which `None` is a history that could not be checked.
+fn worst_status(verdicts: &[Option<Verdict>]) -> u8 {
+    if verdicts.contains(&None) {
+        return BAD_ARGUMENTS;
     }
-    let worst = verdicts.into_iter().flatten().fold(Verdict::True, Verdict::merge);
-    Ok(status_of(worst))
+    status_of(verdicts.iter().flatten().copied().fold(Verdict::True, Verdict::merge))
 }
 
 impl<'a> CheckPlan<'a> {
@@ -159,10 +163,8 @@ impl<'a> CheckPlan<'a> {
         let given = reader.table(&arguments.table, TestConfig::default());
         reader.ranges(&given);
         let report = reader.report(&arguments.check_timeout, &arguments.printing, &arguments.files);
-        let initial_value = reader.value("initial-value", arguments.initial_value.as_ref(), initial_value);
-        if arguments.history.iter().filter(|path| *path == Path::new(STDIN)).count() > 1 {
-            reader.add_error(format!("\"{STDIN}\" is given more than once, but stdin can be read only once"));
-        }
+        let initial_value = reader.value("initial-value", arguments.initial_value.as_ref(), parse_initial_value);
+        reader.add_errors(stdin_problem(&arguments.history));
         if given.test.needs_majority {
             return Err(Rejection::error("--availability majority needs running nodes; use gloomers test"));
         }
@@ -210,7 +212,7 @@ impl<'a> CheckPlan<'a> {
         let report = match self.examine(&source) {
             Ok(report) => report,
             Err(problem) => {
-                self.refuse(&source.name, &problem, output)?;
+                self.report_unchecked(&source.name, &problem, output)?;
                 return Ok(None);
             }
         };
@@ -224,16 +226,17 @@ impl<'a> CheckPlan<'a> {
 
     /// Reads, judges and explains one history.
     fn examine(&self, source: &HistorySource) -> Result<HistoryReport, HistoryError> {
-        let loaded = self.read(source)?;
+        let loaded = self.load_history(source)?;
         let workload = loaded.workload;
 
         let activity = Activity::begin("checking the history");
-        let run = self.related_run(source, workload);
+        let run = self.read_related_run(source, workload);
         let evidence = source.evidence(&loaded.history);
         let required = self.requirements(run.as_ref(), evidence.as_ref());
 
         let mut judged = self.judge(source, &loaded, run.as_ref(), &required)?;
-        judged.notes.extend(self.notes(&loaded, run.as_ref(), &required, judged.assessment.verdict));
+        let notes = self.notes(&loaded, run.as_ref(), &required, judged.assessment.verdict);
+        judged.notes.extend(notes);
         let edn = judged.to_edn(&source.name);
 
         let _activity = activity.then("explaining the result");
@@ -242,29 +245,40 @@ impl<'a> CheckPlan<'a> {
     }
 
     /// Reads the records of the run that produced a history, unless they do not apply to the `workload` to check.
-    fn related_run(&self, source: &HistorySource, workload: WorkloadKind) -> Option<RecordedRun> {
+    fn read_related_run(&self, source: &HistorySource, workload: WorkloadKind) -> Option<RecordedRun> {
         // A run's files say nothing about another workload, or about another history that was put into its folder.
         let is_unrelated = self.arguments.table.has("workload") && !source.is_from_run_of(workload);
         if is_unrelated { None } else { source.read_run() }
     }
 
     /// Reads a history, and prepares it for the checker of its workload.
-    fn read(&self, source: &HistorySource) -> Result<LoadedHistory, HistoryError> {
+    fn load_history(&self, source: &HistorySource) -> Result<LoadedHistory, HistoryError> {
         let _activity = Activity::begin("reading the history");
         // The file is opened first, so that a missing file is not reported as a missing workload.
         let file = source.file.as_deref().map(open).transpose()?;
-        let workload = self.workload.or_else(|| source.workload()).ok_or(HistoryError::NoWorkload)?;
-        if workload == WorkloadKind::Custom && self.rules.checker.is_none() {
-            return Err(HistoryError::Mismatch(NEEDS_CHECKER.to_owned()));
-        }
-
+        let workload = self.workload_for(source)?;
         let input = match file {
             Some(file) => file,
             None => decoded(io::stdin())?,
         };
+
         let parsed = unprepared(input)?;
         let has_unread_times = history::has_unread_time(&parsed);
+        let history = self.normalize(parsed, workload)?;
+        Ok(LoadedHistory { workload, history, has_unread_times })
+    }
 
+    /// Returns the workload that the user has chosen, or else that of the history's run. Fails if it has no checker.
+    fn workload_for(&self, source: &HistorySource) -> Result<WorkloadKind, HistoryError> {
+        let workload = self.workload.or_else(|| source.workload()).ok_or(HistoryError::NoWorkload)?;
+        if workload == WorkloadKind::Custom && self.rules.checker.is_none() {
+            return Err(HistoryError::Mismatch(NEEDS_CHECKER.to_owned()));
+        }
+        Ok(workload)
+    }
+
+    /// Brings a parsed history into the form that the workload's checker reads, in the order that the user has chosen.
+    fn normalize(&self, parsed: History, workload: WorkloadKind) -> Result<History, HistoryError> {
         let mut history = prepared(parsed, workload)?;
         if self.arguments.order == Some(Order::Time) {
             history = history::by_time(&history).ok_or(HistoryError::NoTimes)?;
@@ -276,7 +290,7 @@ impl<'a> CheckPlan<'a> {
             history = shape::with_initial_as_nil(history, initial)
                 .map_err(|error| HistoryError::Mismatch(error.to_string()))?;
         }
-        Ok(LoadedHistory { workload, history, has_unread_times })
+        Ok(history)
     }
 
     /// Returns the checker options and the rules for one history. They come from the command line, and are completed
@@ -289,22 +303,25 @@ impl<'a> CheckPlan<'a> {
             sent: evidence.map(Evidence::scenario_values).unwrap_or_default(),
             ..self.options.clone()
         };
-        let Some(run) = run else { return HistoryRequirements { options, rules: self.rules.clone() } };
-
-        if let Some(evidence) = evidence {
+        // The journal's header describes the history only if the history comes from that run.
+        if run.is_some()
+            && let Some(evidence) = evidence
+        {
             options.is_partial = evidence.setting.settled_at_ns.is_some();
             options.has_one_node = evidence.setting.nodes.len() == 1;
         }
-        self.inherit(run, options)
+
+        // With only `--checker`, the history is judged as `custom`, so nothing of the run's workload applies.
+        let has_only_checker = self.rules.checker.is_some() && !self.arguments.table.has("workload");
+        if !has_only_checker && let Some(run) = run {
+            self.inherit_options(run, &mut options);
+            return HistoryRequirements { options, rules: self.inherited_rules(run) };
+        }
+        HistoryRequirements { options, rules: self.rules.clone() }
     }
 
-    /// Completes `options` and the rules with the values that the check [inherits](Self::inherits) from `run`.
-    fn inherit(&self, run: &RecordedRun, mut options: check::CheckerOptions) -> HistoryRequirements {
-        // With only `--checker`, the history is judged as `custom`, so nothing of the run's workload applies.
-        if self.rules.checker.is_some() && !self.arguments.table.has("workload") {
-            return HistoryRequirements { options, rules: self.rules.clone() };
-        }
-
+    /// Overwrites the `options` that the check takes from `run`.
+    fn inherit_options(&self, run: &RecordedRun, options: &mut check::CheckerOptions) {
         if self.inherits(run, "consistency-models")
             && let Some(models) = &run.models
         {
@@ -313,12 +330,13 @@ impl<'a> CheckPlan<'a> {
         if self.inherits(run, "availability") {
             options.availability = run.availability;
         }
+    }
 
+    /// Returns the rules of the command line, completed from `run`. Only a strict check counts the run's findings.
+    fn inherited_rules(&self, run: &RecordedRun) -> StoredRules {
         let is_strict = if self.inherits(run, "strict") { run.is_strict } else { self.rules.is_strict };
         let run_findings = if is_strict { run.findings() } else { Vec::new() };
-        let rules =
-            StoredRules { is_strict, has_client_programs: run.has_client_programs, run_findings, ..self.rules.clone() };
-        HistoryRequirements { options, rules }
+        StoredRules { is_strict, has_client_programs: run.has_client_programs, run_findings, ..self.rules.clone() }
     }
 
     /// Returns whether the check takes the value of `option` from `run`, and not from the arguments.
@@ -413,18 +431,11 @@ impl<'a> CheckPlan<'a> {
             return SelectedFindings::default();
         }
 
-        let results = &assessment.results;
         let Some((evidence, folder)) = evidence.zip(source.folder()) else {
-            let context = Findings::of_history(results).full_report();
+            let context = Findings::of_history(&assessment.results).full_report();
             return SelectedFindings { context, ..SelectedFindings::default() };
         };
-
-        // A violation of a property that the user has requested fails the check even without `--strict`.
-        let counts_strict_findings = rules.is_strict || !results.workload.requested_violations().is_empty();
-        let mut findings = Findings::of(evidence, Some(results), counts_strict_findings);
-        findings.add_locations(evidence, &Locations::stored(folder));
-        let no_trace = [];
-        findings.short_report(&no_trace, folder)
+        explain_with_journal(evidence, assessment, rules, folder)
     }
 
     /// Prints the report of one history, as JSON or as text.
@@ -444,13 +455,14 @@ impl<'a> CheckPlan<'a> {
         let notes = judged.notes.iter().map(ToString::to_string).collect();
         let context = SummaryContext { notes, ..SummaryContext::default() };
         let summary = summary(&judged.assessment, &context, output.screen);
-        let closing = self.closing(*workload, judged, output.screen);
+        let closing = self.closing_lines(*workload, judged, output.screen);
         write!(output.writer, "{}", summary.header)?;
-        print_ending(output.writer, output.screen, explained, &[], &summary.footer, &closing)
+        let no_next_step = [];
+        print_ending(output.writer, output.screen, explained, &no_next_step, &summary.footer, &closing)
     }
 
     /// Reports, in every requested format, why the history `name` cannot be checked.
-    fn refuse(&mut self, name: &str, problem: &HistoryError, output: &mut Output<'_>) -> io::Result<()> {
+    fn report_unchecked(&mut self, name: &str, problem: &HistoryError, output: &mut Output<'_>) -> io::Result<()> {
         let message = format!("{} cannot be checked: {problem}", quote(name));
         let json = json_error(&message);
         self.write_files(name, || json.clone(), Err(&message), &[]);
@@ -470,10 +482,13 @@ impl<'a> CheckPlan<'a> {
 
         // The `JUnit` file is written once, after the last history.
         self.suites.push(Suite::of_checks(name.to_owned(), assessment, why_unchecked, explained));
-        self.write_errors.extend(json_lines::append(self.report.json_file.as_deref(), json));
+
+        let json_file_error = json_lines::append(self.report.json_file.as_deref(), json);
+        self.write_errors.extend(json_file_error);
 
         let section = || markdown::section(&markdown::escape(name), assessment, why_unchecked, explained);
-        self.write_errors.extend(markdown::write(self.report.markdown.as_deref(), section));
+        let markdown_error = markdown::write(self.report.markdown.as_deref(), section);
+        self.write_errors.extend(markdown_error);
     }
 
     /// Returns a note for each given option that the workload does not use.
@@ -499,7 +514,7 @@ impl<'a> CheckPlan<'a> {
 
     /// Returns the closing lines of a report. A history that fails only the statistics rule gets its own message, so
     /// that the failure is not mistaken for a consistency violation.
-    fn closing(&self, workload: WorkloadKind, judged: &StoredJudgement, screen: Screen) -> String {
+    fn closing_lines(&self, workload: WorkloadKind, judged: &StoredJudgement, screen: Screen) -> String {
         if !judged.fails_only_stats() {
             return plain_closing(&judged.assessment, screen);
         }
@@ -519,6 +534,22 @@ impl<'a> CheckPlan<'a> {
     }
 }
 
+/// Explains a failed check with the messages and the source lines that the run in `folder` has stored.
+fn explain_with_journal(
+    evidence: &Evidence<'_>,
+    assessment: &Assessment,
+    rules: &StoredRules,
+    folder: &Path,
+) -> SelectedFindings {
+    let results = &assessment.results;
+    // A violation of a property that the user has requested fails the check even without `--strict`.
+    let counts_strict_findings = rules.is_strict || !results.workload.requested_violations().is_empty();
+    let mut findings = Findings::of(evidence, Some(results), counts_strict_findings);
+    findings.add_locations(evidence, &Locations::stored(folder));
+    let no_trace = [];
+    findings.short_report(&no_trace, folder)
+}
+
 /// Returns the workload that the arguments choose for all histories. `--checker` alone implies `custom`.
 fn chosen_workload(given: &Overrides) -> Option<WorkloadKind> {
     if given.has("workload") {
@@ -528,6 +559,15 @@ fn chosen_workload(given: &Overrides) -> Option<WorkloadKind> {
     } else {
         None
     }
+}
+
+/// Returns an error if several of the `paths` stand for stdin.
+fn stdin_problem(paths: &[PathBuf]) -> Option<String> {
+    let stdin_count = paths.iter().filter(|path| *path == Path::new(STDIN)).count();
+    if stdin_count <= 1 {
+        return None;
+    }
+    Some(format!("\"{STDIN}\" is given more than once, but stdin can be read only once"))
 }
 
 /// Returns the reason why the checker program cannot be used, or why the workload needs one.
@@ -540,7 +580,7 @@ fn checker_problem(checker: Option<&Path>, workload: Option<WorkloadKind>) -> Op
 }
 
 /// Parses `--initial-value`. A bare word is read as a string because the shell strips the quotes around it.
-fn initial_value(text: &str) -> Result<Value, String> {
+fn parse_initial_value(text: &str) -> Result<Value, String> {
     let value = edn::read(text).map_err(|error| error.to_string())?;
     Ok(if let Value::Symbol(word) = value { Value::Str(word) } else { value })
 }

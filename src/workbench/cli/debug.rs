@@ -11,7 +11,6 @@ use gossip_gloomers_diagnosis::locate::cores::{self, CoreError, CoreFile, Instan
 use gossip_gloomers_inspector::Language;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::program::file_name;
-use gossip_gloomers_simulator::config::options::BareNumber;
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::runner::activity::Activity;
 
@@ -69,6 +68,13 @@ enum DebugError {
     NotFound(String),
 }
 
+impl DebugError {
+    const fn exit_status(&self) -> u8 {
+        let is_broken = matches!(self, Self::Core(CoreError::Diverged(_) | CoreError::Io { .. }));
+        if is_broken { BROKEN } else { BAD_ARGUMENTS }
+    }
+}
+
 /// The instant at which the replay stops.
 struct StopPoint<'a> {
     instant: Instant<'a>,
@@ -90,30 +96,29 @@ struct SavedNode {
 /// Writes the core files, and prints the command that opens each.
 pub(super) fn debug(arguments: &DebugArguments, output: &mut Output<'_>) -> io::Result<u8> {
     let mut reader = OptionReader::default();
-    let at = reader.duration("at", BareNumber::Refused, arguments.at.as_ref(), |_| None);
+    let at = reader.duration_with_unit("at", arguments.at.as_ref());
     if let Err(rejection) = reader.check() {
         return reject(&rejection, output);
     }
 
     let run = arguments.run.clone().unwrap_or_else(|| output.store.join("latest"));
-    match save(arguments, at, &run) {
+    match save_node(arguments, at, &run) {
         Ok(SavedNode { summary, files }) => {
             output.print(summary)?;
             for file in &files {
-                writeln!(output.writer, "{}", one_line(&command(file)))?;
+                writeln!(output.writer, "{}", one_line(&debugger_command(file)))?;
             }
             Ok(VALID)
         }
         Err(problem) => {
             output.print(format_args!("Cannot debug {}: {problem}", run.display()))?;
-            let is_broken = matches!(problem, DebugError::Core(CoreError::Diverged(_) | CoreError::Io { .. }));
-            Ok(if is_broken { BROKEN } else { BAD_ARGUMENTS })
+            Ok(problem.exit_status())
         }
     }
 }
 
 /// Replays the run up to the requested instant, and writes the node's core files. `at` is the parsed value of `--at`.
-fn save(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<SavedNode, DebugError> {
+fn save_node(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<SavedNode, DebugError> {
     let activity = Activity::begin("reading the run");
     let folder = folder_of(run);
     let (setting, journal) = stored_run::messages(run)?;
@@ -124,27 +129,36 @@ fn save(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<
 
     let evidence = Evidence::new(&setting, &history, &journal);
     let stop = stop_point(arguments, at, &evidence).map_err(DebugError::NotFound)?;
-    let node = match arguments.node.as_deref().or(stop.node) {
-        Some(node) => node,
-        None => only_node(&setting.nodes)?,
-    };
+    let node = node_to_save(arguments, &stop, &setting.nodes)?;
     let Some(host_index) = evidence.host_index(node) else {
         return Err(DebugError::NotFound(format!("there is no node named {}", quote(node))));
     };
 
     let _activity = activity.then("replaying the test");
-    // The next test moves the link `latest`, which would break the printed command.
-    let core_path = follow_link(folder).join(format!("{}-{}", file_name(node), stop.name));
-    let files = cores::write(&config, &evidence, host_index, stop.instant, &core_path)?;
+    let files = cores::write(&config, &evidence, host_index, stop.instant, &core_path(folder, node, &stop))?;
     let summary = format!("The replay stopped {}. To inspect {node} at that instant, run:", stop.description);
     Ok(SavedNode { summary, files })
 }
 
-fn only_node(nodes: &[String]) -> Result<&str, DebugError> {
+/// Returns the node that `--node` names, or else the node that `stop` concerns, or else the only one of the `nodes`.
+fn node_to_save<'a>(
+    arguments: &'a DebugArguments,
+    stop: &StopPoint<'a>,
+    nodes: &'a [String],
+) -> Result<&'a str, DebugError> {
+    if let Some(node) = arguments.node.as_deref().or(stop.node) {
+        return Ok(node);
+    }
     match nodes {
         [node] => Ok(node),
         _ => Err(DebugError::NotFound("the run has several nodes; choose one with --node".into())),
     }
+}
+
+/// Returns the path within a run's `folder` after which the core files of `node` are named.
+fn core_path(folder: &Path, node: &str, stop: &StopPoint<'_>) -> PathBuf {
+    // The next test moves the link `latest`, which would break the printed command.
+    follow_link(folder).join(format!("{}-{}", file_name(node), stop.name))
 }
 
 /// Returns the target of a symbolic link, and any other path as it is.
@@ -162,18 +176,23 @@ fn stop_point<'a>(
     evidence: &Evidence<'a>,
 ) -> Result<StopPoint<'a>, String> {
     if let Some(id) = arguments.message {
-        let record = evidence.journal.records().iter().find(|record| record.id == id);
-        return stop_at_message(evidence, record.ok_or_else(|| format!("the journal has no message {id}"))?);
+        let Some(record) = evidence.journal.records().iter().find(|record| record.id == id) else {
+            return Err(format!("the journal has no message {id}"));
+        };
+        return stop_at_message(evidence, record);
     }
     if let Some(index) = arguments.op {
         return stop_at_operation(evidence, index);
     }
+    Ok(stop_at_time(evidence, at.expect("the parser requires one of --message, --op and --at")))
+}
 
-    let at = at.expect("the parser requires an instant");
+/// Stops at a time in the history.
+fn stop_at_time<'a>(evidence: &Evidence<'a>, at: Duration) -> StopPoint<'a> {
     let at_us = i64::try_from(at.as_micros()).unwrap_or(i64::MAX);
     // Include what happens within that microsecond, because reports round times down.
     let instant = Instant::Before(evidence.time(at_us) + Duration::from_micros(1));
-    Ok(StopPoint { instant, node: None, description: format!("at {}", seconds(at_us)), name: format!("{at_us}us") })
+    StopPoint { instant, node: None, description: format!("at {}", seconds(at_us)), name: format!("{at_us}us") }
 }
 
 /// Stops at the reply to an operation, or at the operation's end if it has no reply.
@@ -210,7 +229,7 @@ fn stop_at_message<'a>(evidence: &Evidence<'_>, record: &'a MessageRecord) -> Re
 }
 
 /// Returns the shell command that opens a core file in the usual debugger for its language.
-fn command(CoreFile { path, executable, language }: &CoreFile) -> String {
+fn debugger_command(CoreFile { path, executable, language }: &CoreFile) -> String {
     let [core, program] = [path, executable].map(|path| shell_word(&path.to_string_lossy()).into_owned());
     match language {
         Some(Language::Go) => format!("dlv core {program} {core}"),

@@ -9,7 +9,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::{json, text_file};
-use gossip_gloomers_diagnosis::explain::{Evidence, Explanation, Question};
+use gossip_gloomers_diagnosis::explain::{Evidence, Explanation, Question, ReportLine};
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_diagnosis::locate::unreached::{self, UnreachedError};
@@ -105,8 +105,7 @@ struct ExplainedRun {
 
 /// Prints the explanations. The exit status is 0 even if the explained run failed or could not start.
 pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> io::Result<u8> {
-    let json_file = arguments.file.json_file.as_deref();
-    json_lines::clear(json_file);
+    json_lines::clear(arguments.file.json_file.as_deref());
 
     let selection = RunSelection::new(arguments.run.as_deref(), output.store);
     // A test that could not start leaves only its error, which matters more than the run before it.
@@ -116,23 +115,32 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
         return Ok(VALID);
     }
 
-    let explained = match explain_run(arguments, &selection.path) {
-        Ok(explained) => explained,
+    match explain_run(arguments, &selection.path) {
+        Ok(explained) => report(arguments, &selection, &explained, output),
         Err(problem) => {
             output.print(format_args!("Cannot explain {}: {problem}", selection.path.display()))?;
-            return Ok(BAD_ARGUMENTS);
+            Ok(BAD_ARGUMENTS)
         }
-    };
+    }
+}
 
+/// Writes the explanations to the JSON file, if one is requested, and then prints them. Returns the exit status.
+fn report(
+    arguments: &ExplainArguments,
+    selection: &RunSelection,
+    explained: &ExplainedRun,
+    output: &mut Output<'_>,
+) -> io::Result<u8> {
     let json = to_json(&explained.findings)?;
-    if let Some(write_error) = json_lines::append(json_file, || json.clone()) {
-        warn(write_error);
+    let write_error = json_lines::append(arguments.file.json_file.as_deref(), || json.clone());
+    if let Some(error) = write_error {
+        warn(error);
         return Ok(BROKEN);
     }
     if arguments.json {
         writeln!(output.writer, "{json}")?;
     } else {
-        print_text(&selection, &explained, output)?;
+        print_text(selection, explained, output)?;
     }
     Ok(VALID)
 }
@@ -155,8 +163,8 @@ impl RunSelection {
             return Self { path: run.to_owned(), resolved: run.to_owned(), unfinished: None };
         }
         // A run points the store's link `current` at itself when it starts, and `latest` when it finishes.
-        let last_started = linked(store, "current");
-        let last_finished = linked(store, "latest");
+        let last_started = linked_run(store, "current");
+        let last_finished = linked_run(store, "latest");
         let unfinished = if last_started == last_finished { None } else { last_started };
         let path = store.join("latest");
         Self { resolved: last_finished.unwrap_or_else(|| path.clone()), path, unfinished }
@@ -183,16 +191,19 @@ fn print_text(selection: &RunSelection, explained: &ExplainedRun, output: &mut O
     // The report starts with a blank line, which is needed only below the name of the program.
     let report = findings.full_report();
     let lines = match report.as_slice() {
-        [_blank, rest @ ..] if tested.is_empty() => rest,
+        [ReportLine::Blank, rest @ ..] if tested.is_empty() => rest,
         whole => whole,
     };
     print_lines(output.writer, output.screen, lines)
 }
 
-/// Resolves a symbolic link in the store, such as `latest`, to its run folder.
-fn linked(store: &Path, link: &str) -> Option<PathBuf> {
-    let run = store.join(link).canonicalize().ok()?;
-    Some(store.join(run.parent()?.file_name()?).join(run.file_name()?))
+/// Resolves a symbolic link in the store, such as `latest`, to its run folder `STORE/WORKLOAD/START-TIME`. The result
+/// starts with `store` as it was given, and not with its absolute path.
+fn linked_run(store: &Path, link: &str) -> Option<PathBuf> {
+    let target = store.join(link).canonicalize().ok()?;
+    let workload = target.parent()?.file_name()?;
+    let start_time = target.file_name()?;
+    Some(store.join(workload).join(start_time))
 }
 
 /// Formats the explanations as a JSON array. Those of the minimal test are part of the cause, because their message IDs
@@ -221,29 +232,42 @@ fn explain_run(arguments: &ExplainArguments, run: &Path) -> Result<ExplainedRun,
     let activity = Activity::begin("reading the run");
     let folder = folder_of(run);
     let (setting, journal) = stored_run::messages(run)?;
-    let history = history(&history_file(run.to_owned()), setting.workload)?;
+    let judged_history = history(&history_file(run.to_owned()), setting.workload)?;
+    // The whole history also has the operations after the end of the test.
     let whole_history = whole_history(folder, &setting)?;
 
     let activity = activity.then("explaining the run");
-    let evidence = Evidence::new(&setting, whole_history.as_ref().unwrap_or(&history), &journal);
-    let tested = setting.tested.clone();
-    if let Some(findings) = answer(arguments, &evidence, folder)? {
-        return Ok(ExplainedRun { tested, findings });
-    }
-    let mut findings = all_findings(&evidence, &history, folder);
-    let locations = source_locations(arguments, &evidence, &findings, folder)?;
-    findings.add_locations(&evidence, &locations);
+    let evidence = Evidence::new(&setting, whole_history.as_ref().unwrap_or(&judged_history), &journal);
+    let findings = match answer_question(arguments, &evidence, folder)? {
+        Some(answer) => answer,
+        None => explain_failures(arguments, &evidence, &judged_history, folder, activity)?,
+    };
+    Ok(ExplainedRun { tested: setting.tested.clone(), findings })
+}
+
+/// Explains all failures of the run in `folder`, with their source lines and their stored cause. Ends `activity`.
+fn explain_failures(
+    arguments: &ExplainArguments,
+    evidence: &Evidence<'_>,
+    history: &History,
+    folder: &Path,
+    activity: Activity,
+) -> Result<Findings, ExplainError> {
+    let mut findings = all_findings(evidence, history, folder);
+    let locations = source_locations(arguments, evidence, &findings, folder)?;
+    findings.add_locations(evidence, &locations);
 
     // The minimal test shows its own progress.
     drop(activity);
     if let Some(cause) = cause::stored(folder) {
-        findings.add_cause(cause, explain_minimal_test(arguments, folder).as_ref());
+        let minimal_findings = explain_minimal_test(arguments, folder);
+        findings.add_cause(cause, minimal_findings.as_ref());
     }
-    Ok(ExplainedRun { tested, findings })
+    Ok(findings)
 }
 
 /// Answers `--unreached`, `--value`, `--op` or `--node`. Returns `None` if the arguments have none of them.
-fn answer(
+fn answer_question(
     arguments: &ExplainArguments,
     evidence: &Evidence<'_>,
     folder: &Path,
@@ -272,8 +296,9 @@ fn source_locations(
         return Ok(Locations::stored(folder));
     }
     let config = stored_run::test(folder)?;
+    let traced_messages = [];
     let is_cut_short = false;
-    Ok(Locations::find(&config, evidence, &findings.explanations, &[], is_cut_short))
+    Ok(Locations::find(&config, evidence, &findings.explanations, &traced_messages, is_cut_short))
 }
 
 /// Explains the minimal test within a run's folder, if there is one. An error only causes a warning.
@@ -303,14 +328,7 @@ fn all_findings(evidence: &Evidence<'_>, history: &History, folder: &Path) -> Fi
 /// Runs the workload's checker on `history`, with the options that the run's journal records.
 fn check_again(evidence: &Evidence<'_>, history: &History) -> Box<dyn CheckReport> {
     let setting = evidence.setting;
-    let options = CheckerOptions {
-        consistency_models: setting.models.clone(),
-        sent: evidence.scenario_values(),
-        is_partial: setting.settled_at_ns.is_some(),
-        has_one_node: setting.nodes.len() == 1,
-        budget: time_limit(CHECK_TIMEOUT),
-        ..CheckerOptions::default()
-    };
+    let options = recorded_checker_options(evidence);
 
     let layout = Layout { nodes: &setting.nodes, concurrency: setting.concurrency };
     let layout_for_excuses = if setting.excuses_kills { Some(layout) } else { None };
@@ -319,6 +337,19 @@ fn check_again(evidence: &Evidence<'_>, history: &History) -> Box<dyn CheckRepor
     let may_have_trials = setting.history_end_us.is_some() && !setting.workload.descriptor().data.has_final_state();
     let with_trials = if may_have_trials { Some(evidence.history) } else { None };
     check_with_trials(setting.workload, history, with_trials, &options, layout_for_excuses).report
+}
+
+/// Returns the checker options that the run's journal records, with a time limit that starts now.
+fn recorded_checker_options(evidence: &Evidence<'_>) -> CheckerOptions {
+    let setting = evidence.setting;
+    CheckerOptions {
+        consistency_models: setting.models.clone(),
+        sent: evidence.scenario_values(),
+        is_partial: setting.settled_at_ns.is_some(),
+        has_one_node: setting.nodes.len() == 1,
+        budget: time_limit(CHECK_TIMEOUT),
+        ..CheckerOptions::default()
+    }
 }
 
 /// Returns the question that `--value`, `--op` or `--node` asks.

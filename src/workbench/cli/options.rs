@@ -100,9 +100,13 @@ impl Simulation {
         let TestOptions { mut config, is_durable_by_default, .. } =
             options.map_err(|rejection| TestError::InvalidConfig(rejection.to_string()))?;
 
-        let unsupported = [("--client", config.client.is_some()), ("--real", !config.virtual_time)];
-        if let Some((option, _)) = unsupported.into_iter().find(|(_, is_given)| *is_given) {
-            return Err(TestError::InvalidConfig(format!("the test kit does not support {option}; use gloomers test")));
+        let unsupported =
+            |option| TestError::InvalidConfig(format!("the test kit does not support {option}; use gloomers test"));
+        if config.client.is_some() {
+            return Err(unsupported("--client"));
+        }
+        if !config.virtual_time {
+            return Err(unsupported("--real"));
         }
 
         // Unlike the command, the test kit gives killed nodes a disk only on request.

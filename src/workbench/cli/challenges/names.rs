@@ -35,10 +35,10 @@ const TITLES: &str = "single multi fault tolerant efficient part read committed 
 /// The challenge or workload that a program name refers to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ParsedName {
-    /// One of the names that [`names`] returns.
+    /// One of the names that [`program_names`] returns.
     pub(super) name: String,
     /// The number of unrecognized words in the program name. For example, `broadcast-3d-old` has one.
-    pub(super) unknown: usize,
+    pub(super) unknown_word_count: usize,
 }
 
 /// The reason why a program name matches no challenge.
@@ -59,13 +59,13 @@ pub(super) enum NameError {
 pub(super) struct UnknownChallenge(pub(super) String);
 
 /// Returns the workload of a challenge, which is the value of its `-w` option.
-fn workload(challenge: &Challenge) -> &'static str {
+fn workload_of(challenge: &Challenge) -> &'static str {
     challenge.value("workload").unwrap_or_default()
 }
 
 /// Returns the program names that match a challenge, most specific first.
-pub(super) fn names(challenge: &Challenge) -> Vec<String> {
-    let workload = workload(challenge);
+pub(super) fn program_names(challenge: &Challenge) -> Vec<String> {
+    let workload = workload_of(challenge);
     // For `5c, far`, these are `5c` and `5`.
     let without_variant = challenge.name.split(',').next().unwrap_or_default();
     let number = without_variant.trim_end_matches(char::is_alphabetic);
@@ -75,7 +75,7 @@ pub(super) fn names(challenge: &Challenge) -> Vec<String> {
         // Challenges that share a prefix may have different workloads. A program that is named after the prefix is
         // assumed to implement the workload of the first of them.
         let first_with_prefix = ALL.iter().find(|other| other.name.starts_with(prefix));
-        if first_with_prefix.map(self::workload) == Some(workload) {
+        if first_with_prefix.map(workload_of) == Some(workload) {
             names.push(prefix.to_owned());
         }
     }
@@ -96,39 +96,48 @@ fn tutorial_name(workload: &str) -> Option<&'static str> {
 
 /// Returns the names to list in an error message: first the challenges, then the workloads.
 fn all_names() -> Vec<&'static str> {
+    // A name with a comma, such as `5c, far`, is a variant of another challenge.
     let challenges = ALL.iter().map(|challenge| challenge.name).filter(|name| !name.contains(','));
-    let mut workloads: Vec<_> = ALL.iter().map(workload).collect();
+    let mut workloads: Vec<_> = ALL.iter().map(workload_of).collect();
     workloads.dedup();
     challenges.chain(workloads).collect()
 }
 
 /// Returns the first challenge that a name matches.
 pub(super) fn first_match(name: &str) -> Option<&'static Challenge> {
-    ALL.iter().find(|challenge| names(challenge).iter().any(|other| other == name))
+    ALL.iter().find(|challenge| program_names(challenge).iter().any(|other| other == name))
 }
 
 /// Determines which challenge or workload a program name refers to.
 pub(super) fn read(name: &str) -> Result<ParsedName, NameError> {
     let unprefixed = name.strip_prefix("maelstrom-").unwrap_or(name);
     if first_match(unprefixed).is_some() {
-        return Ok(ParsedName { name: unprefixed.to_owned(), unknown: 0 });
+        return Ok(ParsedName { name: unprefixed.to_owned(), unknown_word_count: 0 });
     }
 
-    let NameWords { codes, workloads, unknown } = NameWords::classify(name);
+    let NameWords { codes, workloads, unknown_word_count } = NameWords::classify(name);
+    let are_all_words_known = unknown_word_count == 0;
     let matched_name = match (codes.as_slice(), workloads.as_slice()) {
-        ([], [workload]) if unknown == 0 => (*workload).to_owned(),
-        ([code], []) if unknown == 0 && first_match(code).is_some() => code.clone(),
-        // If the number and the workload agree, unknown words are tolerated.
-        ([code], [named_workload]) => {
-            let challenge = first_match(code).ok_or_else(|| NameError::NoSuchChallenge(code.clone()))?;
-            if workload(challenge) != *named_workload {
-                return Err(NameError::WrongWorkload { code: code.clone(), workload: workload(challenge) });
-            }
+        ([], [workload]) if are_all_words_known => (*workload).to_owned(),
+        ([code], []) if are_all_words_known && first_match(code).is_some() => code.clone(),
+        // If the code and the workload agree, unknown words are tolerated.
+        ([code], [workload]) => {
+            require_workload(code, workload)?;
             code.clone()
         }
         _ => return Err(NameError::Unrecognized),
     };
-    Ok(ParsedName { name: matched_name, unknown })
+    Ok(ParsedName { name: matched_name, unknown_word_count })
+}
+
+/// Fails unless `code`, such as `3b`, refers to a challenge of the `named_workload`.
+fn require_workload(code: &str, named_workload: &str) -> Result<(), NameError> {
+    let challenge = first_match(code).ok_or_else(|| NameError::NoSuchChallenge(code.to_owned()))?;
+    let workload = workload_of(challenge);
+    if workload != named_workload {
+        return Err(NameError::WrongWorkload { code: code.to_owned(), workload });
+    }
+    Ok(())
 }
 
 /// The words of a program name, by their meaning.
@@ -137,7 +146,7 @@ struct NameWords {
     codes: Vec<String>,
     workloads: Vec<&'static str>,
     /// The number of unrecognized words.
-    unknown: usize,
+    unknown_word_count: usize,
 }
 
 impl NameWords {
@@ -163,7 +172,7 @@ impl NameWords {
         if !codes.is_empty() {
             unknown_words.retain(|word| !has_word(TITLES, word));
         }
-        Self { codes, workloads, unknown: unknown_words.len() }
+        Self { codes, workloads, unknown_word_count: unknown_words.len() }
     }
 }
 

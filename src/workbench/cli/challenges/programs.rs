@@ -12,7 +12,7 @@ use gossip_gloomers_checker::text_file;
 use gossip_gloomers_simulator::workload::topology::Topology;
 use rustix::fs::{Access, access};
 
-use super::names::{self, NameError, ParsedName, UnknownChallenge, names};
+use super::names::{self, NameError, ParsedName, UnknownChallenge, program_names};
 use crate::report::challenges::Challenge;
 
 /// The maximum number of unused files that are listed by name.
@@ -66,19 +66,26 @@ pub(super) struct Program {
 impl Program {
     /// Parses `[--topology T] COMMAND LINE` from a manifest in `folder`.
     fn parse(command: &str, folder: &Path) -> Result<Self, ManifestError> {
-        let mut words = words(command)?.into_iter().peekable();
-        let mut topology = None;
-        if words.next_if_eq("--topology").is_some() {
-            let name = words.next().unwrap_or_default();
-            if !Topology::ALL.iter().any(|(known, _)| *known == name) {
-                return Err(ManifestError::UnknownTopology(name));
-            }
-            topology = Some(name);
-        }
+        let words = split_words(command)?;
+        let (topology, command_line) = split_topology(&words)?;
 
-        let mut resolved = words.map(|word| resolve_relative(word, folder));
+        let mut resolved = command_line.iter().map(|word| resolve_relative(word.clone(), folder));
         let bin = resolved.next().ok_or(ManifestError::MissingCommand)?;
         Ok(Self { bin: find_in_path(bin.into()), arguments: resolved.collect(), topology })
+    }
+}
+
+/// Returns the topology that a leading `--topology T` names, and the remaining words.
+fn split_topology(words: &[String]) -> Result<(Option<String>, &[String]), ManifestError> {
+    match words {
+        [option] if option == "--topology" => Err(ManifestError::UnknownTopology(String::new())),
+        [option, name, rest @ ..] if option == "--topology" => {
+            if !Topology::ALL.iter().any(|(known, _)| known == name) {
+                return Err(ManifestError::UnknownTopology(name.clone()));
+            }
+            Ok((Some(name.clone()), rest))
+        }
+        _ => Ok((None, words)),
     }
 }
 
@@ -103,7 +110,7 @@ fn program_files(folder: &Path) -> io::Result<Vec<ProgramFile>> {
 
     // Prefer executables, then names with fewer unknown words: `broadcast` wins over `broadcast.d` and `broadcast-old`.
     files.sort_by_cached_key(|file| {
-        let unknown_words = file.parsed_name.as_ref().map_or(0, |parsed| parsed.unknown);
+        let unknown_words = file.parsed_name.as_ref().map_or(0, |parsed| parsed.unknown_word_count);
         (!is_executable(&file.path), unknown_words, file.path.clone())
     });
     Ok(files)
@@ -147,7 +154,7 @@ impl Programs {
     }
 
     /// Returns a sentence that lists the unused files, or `None` if all files are used.
-    pub(super) fn unused(&self) -> Option<String> {
+    pub(super) fn describe_unused(&self) -> Option<String> {
         if self.unused.is_empty() {
             return None;
         }
@@ -160,7 +167,7 @@ impl Programs {
     /// Returns `self`, or an error if the folder contains no program for any challenge.
     pub(super) fn non_empty(self) -> Result<Self, ProgramsError> {
         if self.named.is_empty() {
-            let unused = self.unused().map(|sentence| format!("\n{sentence}")).unwrap_or_default();
+            let unused = self.describe_unused().map(|sentence| format!("\n{sentence}")).unwrap_or_default();
             return Err(ProgramsError::NoMatch { folder: self.folder, unused });
         }
         Ok(self)
@@ -198,15 +205,16 @@ impl Programs {
         };
 
         let program = Program::parse(command.trim(), folder)?;
-        match self.named.insert(parsed.name, program) {
-            Some(_) => Err(ManifestError::Duplicate(name.to_owned())),
-            None => Ok(()),
+        if self.named.contains_key(&parsed.name) {
+            return Err(ManifestError::Duplicate(name.to_owned()));
         }
+        self.named.insert(parsed.name, program);
+        Ok(())
     }
 
     /// Returns the program for a challenge, if there is one.
-    pub(super) fn of(&self, challenge: &Challenge) -> Option<&Program> {
-        names(challenge).iter().find_map(|name| self.named.get(name))
+    pub(super) fn for_challenge(&self, challenge: &Challenge) -> Option<&Program> {
+        program_names(challenge).iter().find_map(|name| self.named.get(name))
     }
 }
 
@@ -219,7 +227,7 @@ fn file_name(path: &Path) -> String {
 }
 
 /// Splits a command line at whitespace, except inside quotes.
-fn words(line: &str) -> Result<Vec<String>, ManifestError> {
+fn split_words(line: &str) -> Result<Vec<String>, ManifestError> {
     let mut words = Vec::new();
     // This is `None` between words. An empty pair of quotes is an empty word.
     let mut word: Option<String> = None;
@@ -283,7 +291,7 @@ mod tests {
         let folder = folder(&files.map(|name| (name, if name == "kafka.d" { 0o644 } else { 0o755 })));
         let programs = Programs::in_folder(folder.path()).expect("the folder is readable");
         let found = |name: &str| {
-            let program = programs.of(challenge(name))?;
+            let program = programs.for_challenge(challenge(name))?;
             program.bin.file_name()?.to_str().map(str::to_owned)
         };
         let expected = [
@@ -306,13 +314,13 @@ mod tests {
             ["broadcast-3d", "broadcast-3d-old", "broadcast-2", "kafka-log-5a", "UniqueIds.py", "go.mod", ".git"];
         let folder = folder(&files.map(|name| (name, 0o755)));
         let programs = Programs::in_folder(folder.path()).expect("the folder is readable");
-        let found = |name: &str| programs.of(challenge(name)).map(|program| file_name(&program.bin));
+        let found = |name: &str| programs.for_challenge(challenge(name)).map(|program| file_name(&program.bin));
         let expected = [("2", "UniqueIds.py"), ("3d", "broadcast-3d"), ("5a", "kafka-log-5a")];
         for (name, file) in expected {
             assert_eq!(found(name).as_deref(), Some(file), "{name}");
         }
         assert_eq!((found("3a"), found("5b")), (None, None));
-        let unused = programs.unused().expect("some files are unused");
+        let unused = programs.describe_unused().expect("some files are unused");
         let expected = ": broadcast-2 (challenge 2 is unique-ids), broadcast-3d-old (3d uses broadcast-3d), go.mod.";
         assert!(unused.ends_with(expected), "{unused}");
     }
@@ -335,11 +343,11 @@ mod tests {
         let programs = Programs::from_manifest(&list).expect("valid input");
         let here = folder.path().canonicalize().expect("the folder exists");
         let path = |name: &str| here.join(name).to_str().expect("valid text").to_owned();
-        let broadcast = programs.of(challenge("3a")).expect("the entry exists");
+        let broadcast = programs.for_challenge(challenge("3a")).expect("the entry exists");
         assert!(broadcast.bin.is_absolute() && broadcast.bin.ends_with("sh"), "{broadcast:?}");
         assert_eq!(broadcast.arguments, [path("node.py"), "--fast".to_owned()]);
         assert_eq!(broadcast.topology.as_deref(), Some("line"));
-        let other = programs.of(challenge("3d")).expect("the entry exists");
+        let other = programs.for_challenge(challenge("3d")).expect("the entry exists");
         assert_eq!(
             (&other.bin, &*other.arguments),
             (&here.join("my node"), &["--name".to_owned(), "a b".to_owned()][..])
@@ -348,7 +356,7 @@ mod tests {
 
     #[test]
     fn quotes_may_be_empty_nested_or_part_of_a_word() {
-        assert_eq!(words(r#"''  "it's" a'b c'd"#).expect("the quotes are closed"), ["", "it's", "ab cd"]);
+        assert_eq!(split_words(r#"''  "it's" a'b c'd"#).expect("the quotes are closed"), ["", "it's", "ab cd"]);
     }
 
     #[test]

@@ -29,7 +29,7 @@ use crate::report::{computing, render};
 use crate::time_limit::time_limit;
 
 /// The number of CPUs in the second test of a program with several threads, unless `--processors` is given.
-const PROCESSORS: u32 = 2;
+const DEFAULT_PROCESSORS: u32 = 2;
 
 /// The settings shared by all challenges of one command.
 pub(super) struct ChallengeRunner {
@@ -59,7 +59,7 @@ pub(super) struct ChallengeRun {
     pub(super) replay: String,
     pub(super) result: Result<ChallengeResult, NotRun>,
     /// The output that `gloomers test` would have printed.
-    printed: String,
+    report_text: String,
     /// Whether a node had several threads in virtual time, and whether they were preempted.
     threads: Threads,
 }
@@ -102,21 +102,6 @@ impl ChallengeRun {
         self.result.as_ref().map_err(NotRun::grade)
     }
 
-    /// Returns the reason why the test failed. Returns `None` if it passed, had no program or was interrupted.
-    ///
-    /// Call this only for a test without performance limits. A missed limit has no description, and would cause a
-    /// panic.
-    fn failure_without_limits(&self) -> Option<&str> {
-        match &self.result {
-            Ok(ChallengeResult { grade: Grade::Met, .. }) | Err(NotRun::NoProgram | NotRun::Interrupted) => None,
-            Ok(ChallengeResult { finding, shortcoming, .. }) => {
-                let description = finding.as_deref().or(shortcoming.as_deref());
-                Some(description.expect("no limits apply, so the failure has a description"))
-            }
-            Err(NotRun::Failed(why)) => Some(why),
-        }
-    }
-
     /// Returns the findings that do not affect the grade.
     fn warnings(&self) -> &[String] {
         self.result.as_ref().map_or(&[], |result| &result.warnings)
@@ -153,8 +138,8 @@ impl ChallengeRun {
 
     /// Converts the result to a test case for `--junit`.
     pub(super) fn into_case(self) -> Case {
-        let Self { challenge, replay, result, printed, .. } = self;
-        let text = format!("{replay}\n{printed}");
+        let Self { challenge, replay, result, report_text, .. } = self;
+        let text = format!("{replay}\n{report_text}");
         let result = match result {
             Ok(result) if challenge.is_met(&result) => CaseResult::Passed,
             Ok(result) => CaseResult::Failed(FailureDetails { message: result.against(&challenge), text }),
@@ -177,32 +162,15 @@ impl ChallengeRunner {
         output: &Output<'_>,
     ) -> io::Result<ChallengeRun> {
         let plain = self.run_test(challenge, programs, 1, output)?;
-        let Ok(plain_result) = &plain.result else { return Ok(plain) };
-        let processors = self.processors.unwrap_or(PROCESSORS);
+        let processors = self.processors.unwrap_or(DEFAULT_PROCESSORS);
         let can_preempt = plain.threads != Threads::Single && processors > 1;
-        if !can_preempt || !plain.challenge.is_met(plain_result) {
+        if !can_preempt || !plain.is_met() {
             return Ok(plain);
         }
 
         let preempted = self.run_test(challenge, programs, processors, output)?;
-        if matches!(preempted.result, Err(NotRun::NoProgram | NotRun::Interrupted)) {
-            return Ok(preempted);
-        }
-        let Some(why) = preempted.failure_without_limits() else {
-            if preempted.threads == Threads::NotPreempted {
-                warn(format_args!("Challenge {}: {}.", challenge.name, Remark::NoPreemptionPoint));
-            }
-            return Ok(plain);
-        };
-
-        // Preemption slows the nodes, so the metrics come from the plain test. The command replays the failed test.
-        let missed = ChallengeResult {
-            grade: Grade::Missed,
-            finding: Some(format!("with --processors {processors}, {why}")),
-            shortcoming: Some("fails when preempted".to_owned()),
-            ..plain_result.clone()
-        };
-        Ok(ChallengeRun { result: Ok(missed), ..preempted })
+        warn_if_never_preempted(&preempted);
+        Ok(combine_runs(plain, preempted, processors))
     }
 
     /// Runs one test of a challenge on the given number of simulated `processors`.
@@ -218,8 +186,8 @@ impl ChallengeRunner {
     ) -> io::Result<ChallengeRun> {
         let is_built_in = programs.is_none();
         let challenge = if is_built_in { *challenge } else { challenge.published() };
-        let program = programs.and_then(|programs| programs.of(&challenge));
-        let words = self.words(&challenge, program, processors);
+        let program = programs.and_then(|programs| programs.for_challenge(&challenge));
+        let words = self.test_arguments(&challenge, program, processors);
         if !is_built_in && program.is_none() {
             return Ok(self.not_started(challenge, words, NotRun::NoProgram));
         }
@@ -228,14 +196,25 @@ impl ChallengeRunner {
             Err(rejection) => return Ok(self.not_started(challenge, words, NotRun::Failed(rejection.to_string()))),
         };
 
-        let replay = self.replay(options.config.command(None));
-        let ChallengeTest { result, printed, threads } = if self.starts_processes(program) {
-            let interrupts = self.interrupts.as_ref().expect("a runner that starts processes has signal handlers");
-            run_as_test(&challenge, options, interrupts, output)?
-        } else {
-            ChallengeTest::without_report(run_without_files(&challenge, &options.config, self.check_timeout))
-        };
-        Ok(ChallengeRun { challenge, command: shell_line(&words), replay, result, printed, threads })
+        let replay = self.replay_command(options.config.command(None));
+        let ChallengeTest { result, report_text, threads } = self.execute_test(&challenge, program, options, output)?;
+        Ok(ChallengeRun { challenge, command: shell_line(&words), replay, result, report_text, threads })
+    }
+
+    /// Executes a test. Only a test whose nodes are separate processes writes a run folder and has a report.
+    fn execute_test(
+        &self,
+        challenge: &Challenge,
+        program: Option<&Program>,
+        options: TestOptions,
+        output: &Output<'_>,
+    ) -> io::Result<ChallengeTest> {
+        if !self.starts_processes(program) {
+            let result = run_without_files(challenge, &options.config, self.check_timeout);
+            return Ok(ChallengeTest::without_report(result));
+        }
+        let interrupts = self.interrupts.as_ref().expect("a runner that starts processes has signal handlers");
+        run_as_test(challenge, options, interrupts, output)
     }
 
     /// Describes a challenge whose test, with the arguments `words`, could not be started.
@@ -243,9 +222,9 @@ impl ChallengeRunner {
         ChallengeRun {
             challenge,
             command: shell_line(&words),
-            replay: self.replay(TestCommand::new(words)),
+            replay: self.replay_command(TestCommand::new(words)),
             result: Err(reason),
-            printed: String::new(),
+            report_text: String::new(),
             threads: Threads::Single,
         }
     }
@@ -255,11 +234,11 @@ impl ChallengeRunner {
         self.real || program.is_some()
     }
 
-    fn replay(&self, command: TestCommand) -> String {
+    fn replay_command(&self, command: TestCommand) -> String {
         command.with_store(self.store.as_deref()).to_string()
     }
 
-    /// Parses the arguments that [`Self::words`] returned, and applies the rules of the challenge.
+    /// Parses the arguments that [`Self::test_arguments`] returned, and applies the rules of the challenge.
     fn test_options(
         &self,
         challenge: &Challenge,
@@ -287,7 +266,7 @@ impl ChallengeRunner {
     }
 
     /// Returns the `gloomers test` arguments that run a challenge, against `program` if one is given.
-    fn words(&self, challenge: &Challenge, program: Option<&Program>, processors: u32) -> Vec<String> {
+    fn test_arguments(&self, challenge: &Challenge, program: Option<&Program>, processors: u32) -> Vec<String> {
         let mut words: Vec<_> = challenge.options.split_whitespace().map(str::to_owned).collect();
         // The command for built-in nodes in virtual time has no seed, so that Maelstrom accepts it too.
         if self.starts_processes(program) {
@@ -307,16 +286,52 @@ impl ChallengeRunner {
             words.extend(["--processors".to_owned(), processors.to_string()]);
         }
 
-        let mut node_arguments: Vec<_> = challenge.arguments.split_whitespace().map(str::to_owned).collect();
-        if let Some(program) = program {
-            node_arguments.extend_from_slice(&program.arguments);
-        }
+        let node_arguments = node_arguments(challenge, program);
         if !node_arguments.is_empty() {
             words.push("--".to_owned());
             words.extend(node_arguments);
         }
         words
     }
+}
+
+/// Warns if the test with preemption passed without preempting any thread.
+fn warn_if_never_preempted(run: &ChallengeRun) {
+    let has_passed = matches!(run.result, Ok(ChallengeResult { grade: Grade::Met, .. }));
+    if has_passed && run.threads == Threads::NotPreempted {
+        warn(format_args!("Challenge {}: {}.", run.challenge.name, Remark::NoPreemptionPoint));
+    }
+}
+
+/// Returns the run to report for a program that met a challenge in the `plain` test, and was then tested with
+/// preemption on several `processors`. No performance limits apply to that second test.
+fn combine_runs(plain: ChallengeRun, preempted: ChallengeRun, processors: u32) -> ChallengeRun {
+    let why = match &preempted.result {
+        Ok(ChallengeResult { grade: Grade::Met, .. }) => return plain,
+        Err(NotRun::NoProgram | NotRun::Interrupted) => return preempted,
+        Ok(ChallengeResult { finding, shortcoming, .. }) => {
+            finding.as_ref().or(shortcoming.as_ref()).expect("no limits apply, so the failure has a description")
+        }
+        Err(NotRun::Failed(why)) => why,
+    };
+
+    // Preemption slows the nodes, so the metrics come from the plain test. The command replays the failed test.
+    let result = plain.result.map(|plain_result| ChallengeResult {
+        grade: Grade::Missed,
+        finding: Some(format!("with --processors {processors}, {why}")),
+        shortcoming: Some("fails when preempted".to_owned()),
+        ..plain_result
+    });
+    ChallengeRun { result, ..preempted }
+}
+
+/// Returns the arguments for the nodes: those of the challenge, followed by the program's own.
+fn node_arguments(challenge: &Challenge, program: Option<&Program>) -> Vec<String> {
+    let mut arguments: Vec<_> = challenge.arguments.split_whitespace().map(str::to_owned).collect();
+    if let Some(program) = program {
+        arguments.extend_from_slice(&program.arguments);
+    }
+    arguments
 }
 
 fn shell_line(words: &[String]) -> String {
@@ -326,13 +341,13 @@ fn shell_line(words: &[String]) -> String {
 /// The fields of a [`ChallengeRun`] that running its test yields.
 struct ChallengeTest {
     result: Result<ChallengeResult, NotRun>,
-    printed: String,
+    report_text: String,
     threads: Threads,
 }
 
 impl ChallengeTest {
     const fn without_report(result: Result<ChallengeResult, NotRun>) -> Self {
-        Self { result, printed: String::new(), threads: Threads::Single }
+        Self { result, report_text: String::new(), threads: Threads::Single }
     }
 }
 
@@ -383,7 +398,7 @@ fn run_as_test(
     }
 }
 
-/// Stores, judges and explains the `outcome` of a challenge. The report is returned, and warnings go to stderr.
+/// Stores, judges and reports the `outcome` of a challenge. Warnings go to stderr.
 fn finish_test(
     challenge: &Challenge,
     options: &TestOptions,
@@ -391,25 +406,36 @@ fn finish_test(
     mut store: RunFolder,
     interrupts: &SignalHandlers,
 ) -> io::Result<ChallengeTest> {
-    // The errors from creating the folder have already been printed.
-    let printed_error_count = store.write_errors().len();
+    let creation_error_count = store.write_errors().len();
     let test = phases::record(&options.config, outcome, &mut store);
-    let mut judgement = phases::judge(&test, &options.report);
+    let judgement = phases::judge(&test, &options.report);
+
     // While this guard lives, Ctrl-C leaves time to save the verdict.
     let _signal_guard = supervisor::protect_results(interrupts);
     warn_about_computing(challenge, &test, &judgement);
+    let reported = report_test(challenge, options, &test, judgement, &mut store)?;
 
-    let mut printed = render::header(&test, &judgement, &options.report, Screen::Redirected).into_bytes();
+    // `create_store` has already warned about the errors from creating the folder.
+    store.write_errors().iter().skip(creation_error_count).for_each(warn);
+    Ok(reported)
+}
+
+/// Diagnoses a judged test and writes its result files. Returns its grade and the text of its report.
+fn report_test(
+    challenge: &Challenge,
+    options: &TestOptions,
+    test: &FinishedTest<'_>,
+    mut judgement: Judgement,
+    store: &mut RunFolder,
+) -> io::Result<ChallengeTest> {
+    let mut rendered = render::header(test, &judgement, &options.report, Screen::Redirected).into_bytes();
     let ignore_draft = |_: &RunReport<'_>, _: &RunFolder| {};
-    let report = complete(&test, &mut judgement, options, &mut store, &ignore_draft);
-    report.render(&options.report, &store, &mut printed, Screen::Redirected)?;
-    for error in &store.write_errors()[printed_error_count..] {
-        warn(error);
-    }
+    let report = complete(test, &mut judgement, options, store, &ignore_draft);
+    report.render(&options.report, store, &mut rendered, Screen::Redirected)?;
 
     Ok(ChallengeTest {
-        result: grade_report(challenge, &report, &store),
-        printed: String::from_utf8_lossy(&printed).into_owned(),
+        result: grade_report(challenge, &report, store),
+        report_text: String::from_utf8_lossy(&rendered).into_owned(),
         threads: test.outcome.threads,
     })
 }

@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use gossip_gloomers_checker::check::net::{Counts, Traffic};
+use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
-use gossip_gloomers_checker::{edn, text_file};
 use gossip_gloomers_diagnosis::explain::{Evidence, RunInfo};
 use gossip_gloomers_simulator::network::Journal;
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
-use super::recorded::RecordedRun;
+use super::recorded::{RecordedRun, read_edn};
 use crate::cli::output::warn;
 use crate::cli::stored_history::{HISTORY_FILES, history_file};
 use crate::cli::stored_run::{self, RunError, folder_of};
@@ -72,9 +72,12 @@ impl HistorySource {
         Some(RecordedRun::read(self.folder()?, self.run_info(), crashes))
     }
 
-    /// Reads the message counts of the run in the history's folder.
+    /// Reads the message counts from the results in the history's folder, because a history does not contain them.
     pub(super) fn read_counts(&self) -> Option<Counts> {
-        counts(&self.file.as_ref()?.with_file_name("results.edn"))
+        let results_file = self.file.as_ref()?.with_file_name("results.edn");
+        let results = read_edn(&results_file)?;
+        let net = results.get("net")?;
+        Some(Counts { all: traffic(net, "all")?, clients: traffic(net, "clients")?, servers: traffic(net, "servers")? })
     }
 
     /// Combines the history with the journal. Warns if there is a journal that cannot be read.
@@ -90,18 +93,21 @@ impl HistorySource {
 /// Returns the workload of a run without a journal, which Maelstrom and every release store in `WORKLOAD/START-TIME`.
 fn workload_of_folder(folder: &Path) -> Option<WorkloadKind> {
     let folder = folder.canonicalize().ok()?;
-    let (date, _) = folder.file_name()?.to_str()?.split_once('T')?;
-    date.parse::<u32>().ok()?;
-    WorkloadKind::named(folder.parent()?.file_name()?.to_str()?).ok()
+    let run_name = folder.file_name()?.to_str()?;
+    let is_start_time = run_name.split_once('T').is_some_and(|(date, _time)| date.parse::<u32>().is_ok());
+    if !is_start_time {
+        return None;
+    }
+    let workload_name = folder.parent()?.file_name()?.to_str()?;
+    WorkloadKind::named(workload_name).ok()
 }
 
-/// Reads the message counts from a results file, because a history does not contain them.
-fn counts(results: &Path) -> Option<Counts> {
-    let results = edn::read(&text_file::read(results).ok()?).ok()?;
-    let net = results.get("net")?;
-    let traffic = |group: &str| {
-        let count = |key: &str| usize::try_from(net.get(group)?.get(key)?.as_int()?).ok();
-        Some(Traffic { send: count("send-count")?, recv: count("recv-count")?, msg: count("msg-count")? })
+/// Returns the message counts of one `group` in the `net` section of a run's results.
+fn traffic(net: &Value, group: &str) -> Option<Traffic> {
+    let counts = net.get(group)?;
+    let count = |key: &str| {
+        let number = counts.get(key)?.as_int()?;
+        usize::try_from(number).ok()
     };
-    Some(Counts { all: traffic("all")?, clients: traffic("clients")?, servers: traffic("servers")? })
+    Some(Traffic { send: count("send-count")?, recv: count("recv-count")?, msg: count("msg-count")? })
 }

@@ -39,36 +39,24 @@ pub(super) struct RecordedRun {
 }
 
 impl RecordedRun {
-    /// Reads the run in `folder`. If the run has a journal, `run` and `crashes` come from that journal.
-    pub(super) fn read(folder: &Path, run: Option<&RunInfo>, crashes: &[CrashRecord]) -> Self {
+    /// Reads the run in `folder`. If the run has a journal, `header` and `crashes` come from that journal.
+    pub(super) fn read(folder: &Path, header: Option<&RunInfo>, crashes: &[CrashRecord]) -> Self {
         let results = read_results(folder);
         let logged = logged_arguments(folder);
         let has_logged_command = logged.is_some();
         let options = recorded_options(folder, logged, &results);
         let has_switch = |switch: &str| options.iter().any(|word| word == switch);
 
-        // Without a journal, the consistency models are known only if Maelstrom logged its command.
-        let models = match run {
-            Some(run) => Some(run.models.clone()),
-            None if has_logged_command => {
-                read_option(&options, "consistency-models").map(|test| test.consistency_models)
-            }
-            None => None,
-        };
-
-        // A test with client programs is always strict.
-        let has_client_programs = run.is_some_and(|run| run.client_programs.is_some());
-        let is_strict = has_switch("--strict") || has_client_programs || was_decided_by_strict_check(&results);
-
-        let first_crash = crashes.iter().min_by_key(|crash| crash.at);
+        let has_client_programs = header.is_some_and(|header| header.client_programs.is_some());
         Self {
-            availability: required_availability(&options, run),
-            is_strict,
+            models: required_models(&options, header, has_logged_command),
+            availability: required_availability(&options, header),
+            // A test with client programs is always strict.
+            is_strict: has_switch("--strict") || has_client_programs || was_decided_by_strict_check(&results),
             has_client_programs,
-            models,
-            excuses_faults: has_switch("--excuse-faults") || run.is_some_and(|run| run.excuses_kills),
+            excuses_faults: has_switch("--excuse-faults") || header.is_some_and(|header| header.excuses_kills),
             results,
-            crash: first_crash.map(|crash| format!("{} crashed ({})", crash.node, crash.status)),
+            crash: describe_first_crash(crashes),
         }
     }
 
@@ -122,6 +110,7 @@ impl RecordedRun {
         if self.is_strict && !rules.is_strict {
             omitted.push("--strict".to_owned());
         }
+        // `gloomers check` cannot excuse faults.
         if self.excuses_faults {
             omitted.push("--excuse-faults".to_owned());
         }
@@ -134,7 +123,18 @@ impl RecordedRun {
         let mut notes = Vec::new();
         notes.extend(self.verdict_note(rules, verdict));
         notes.extend(self.omitted_options(rules, options).into_iter().map(Note::OptionNotRepeated));
+        notes.extend(self.omitted_check_notes(rules));
 
+        let failed_availability = self.results[Check::Availability.name()]["valid"] == false;
+        if failed_availability && options.availability.is_none() && self.availability.is_none() {
+            notes.push(Note::UnknownAvailability);
+        }
+        notes
+    }
+
+    /// Returns a note for each of the run's checks that a check with these `rules` does not repeat.
+    fn omitted_check_notes(&self, rules: &StoredRules) -> Vec<Note> {
+        let mut notes = Vec::new();
         let was_performed = |check: Check| self.results[check.name()].is_object();
         if was_performed(Check::Checker) && rules.checker.is_none() {
             notes.push(Note::CheckerNotRepeated);
@@ -147,11 +147,6 @@ impl RecordedRun {
         }
         if self.is_strict {
             notes.push(Note::RunChecksNotRepeated);
-        }
-
-        let failed_availability = self.results[Check::Availability.name()]["valid"] == false;
-        if failed_availability && options.availability.is_none() && self.availability.is_none() {
-            notes.push(Note::UnknownAvailability);
         }
         notes
     }
@@ -183,15 +178,32 @@ fn recorded_options(folder: &Path, logged: Option<Vec<String>>, results: &Json) 
 }
 
 /// Returns the availability that a run required, according to its `options` or else the header of its journal.
-fn required_availability(options: &[String], run: Option<&RunInfo>) -> Option<Availability> {
-    if let Some(availability) = read_option(options, "availability").and_then(|test| test.availability) {
+fn required_availability(options: &[String], header: Option<&RunInfo>) -> Option<Availability> {
+    if let Some(availability) = test_with_option(options, "availability").and_then(|test| test.availability) {
         return Some(availability);
     }
-    if run?.is_total { Some(Availability::Total) } else { None }
+    if header.is_some_and(|header| header.is_total) { Some(Availability::Total) } else { None }
+}
+
+/// Returns the consistency models that a run required. Without the `header` of a journal, the models are known only if
+/// Maelstrom logged its command.
+fn required_models(options: &[String], header: Option<&RunInfo>, has_logged_command: bool) -> Option<Vec<String>> {
+    match header {
+        Some(header) => Some(header.models.clone()),
+        None if has_logged_command => {
+            test_with_option(options, "consistency-models").map(|test| test.consistency_models)
+        }
+        None => None,
+    }
+}
+
+fn describe_first_crash(crashes: &[CrashRecord]) -> Option<String> {
+    let first = crashes.iter().min_by_key(|crash| crash.at)?;
+    Some(format!("{} crashed ({})", first.node, first.status))
 }
 
 /// Returns the default test with the value, if any, that `words` give one option. Returns `None` for an invalid value.
-fn read_option(words: &[String], name: &str) -> Option<TestConfig> {
+fn test_with_option(words: &[String], name: &str) -> Option<TestConfig> {
     let values = Vec::from_iter(last_value(words, name));
     let (given, invalid) =
         Overrides::read(TestConfig::default(), |option| if option.name == name { values.clone() } else { Vec::new() });
@@ -201,17 +213,22 @@ fn read_option(words: &[String], name: &str) -> Option<TestConfig> {
 /// Returns whether a strict check decided a run's verdict. Strict findings are listed for every run, but only in a
 /// strict run can they alone decide the verdict.
 fn was_decided_by_strict_check(results: &Json) -> bool {
-    let gloomers = &results[Check::Gloomers.name()];
-    let ended_at_first_failure = gloomers["settled-at"].is_number();
+    let ended_at_first_failure = results[Check::Gloomers.name()]["settled-at"].is_number();
     if ended_at_first_failure {
         return stored_run::deciding_check(results).and_then(Check::named).is_some_and(Check::is_strict);
     }
 
     // Otherwise, a strict check decided if nothing else accounts for a verdict other than valid.
     let has_strict_findings = !stored_run::strict_findings(results).is_empty();
-    let passes_other_checks = gloomers["maelstrom-valid"] == true
-        && [Check::Checker, Check::Assertions, Check::Facts].iter().all(|check| passes(&results[check.name()]));
-    has_strict_findings && passes_other_checks && results["valid"] != true
+    let is_valid = results["valid"] == true;
+    !is_valid && has_strict_findings && passes_ordinary_checks(results)
+}
+
+/// Returns whether a run passed Maelstrom's checks, and its checker program, assertions and facts if it had any.
+fn passes_ordinary_checks(results: &Json) -> bool {
+    let passes_maelstrom = results[Check::Gloomers.name()]["maelstrom-valid"] == true;
+    let optional_checks = [Check::Checker, Check::Assertions, Check::Facts];
+    passes_maelstrom && optional_checks.iter().all(|check| passes(&results[check.name()]))
 }
 
 /// Returns the results of the run in `folder`, from JSON or else from EDN, or null if it has none.
@@ -227,8 +244,14 @@ fn passes(result: &Json) -> bool {
 
 /// Returns the results of a run that has only `results.edn`, as Maelstrom's runs do.
 fn edn_results(folder: &Path) -> Option<Json> {
-    let results = edn::read(&text_file::read(folder.join("results.edn")).ok()?).ok()?;
+    let results = read_edn(&folder.join("results.edn"))?;
     serde_json::from_str(&results.to_json()).ok()
+}
+
+/// Reads an EDN file. Returns `None` if it is missing, unreadable or malformed.
+pub(super) fn read_edn(file: &Path) -> Option<edn::Value> {
+    let text = text_file::read(file).ok()?;
+    edn::read(&text).ok()
 }
 
 /// Returns the words of the command line that Maelstrom logged.
@@ -265,15 +288,25 @@ fn split_logged_command(command: &str) -> Vec<String> {
 
 /// Returns the last value of an option, which is the one that a test uses.
 fn last_value(words: &[String], name: &str) -> Option<String> {
-    words.iter().enumerate().rev().find_map(|(index, word)| match word.strip_prefix("--")?.strip_prefix(name)? {
-        "" => words.get(index + 1).cloned(),
-        rest => rest.strip_prefix('=').map(str::to_owned),
-    })
+    let option = format!("--{name}");
+    let option_with_equals = format!("--{name}=");
+    for (index, word) in words.iter().enumerate().rev() {
+        if let Some(value) = word.strip_prefix(&option_with_equals) {
+            return Some(value.to_owned());
+        }
+        if *word == option
+            && let Some(value) = words.get(index + 1)
+        {
+            return Some(value.clone());
+        }
+    }
+    None
 }
 
 /// Returns the words of the command that reproduces a run's cause, up to the first one that is quoted. That command has
 /// the requirements of the run.
 fn words_of_cause(results: &Json) -> Vec<String> {
     let command = results[Check::Gloomers.name()]["cause"]["command"].as_str().unwrap_or_default();
+    // A quoted word may contain spaces, so splitting is reliable only before the first quote.
     command.split(' ').take_while(|word| !word.contains('\'')).map(str::to_owned).collect()
 }

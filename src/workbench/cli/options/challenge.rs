@@ -47,21 +47,39 @@ impl ChallengeArgument {
             });
         };
 
-        // The node options are alternatives, so any one of the user's replaces all of the challenge's.
-        let has_chosen_nodes = NODE_OPTIONS.iter().any(|name| given.has(name));
-        let table = given.with_defaults(|name| {
-            let is_replaced = randomized.contains(&name) || (has_chosen_nodes && NODE_OPTIONS.contains(&name));
-            if is_replaced { None } else { challenge.value(name) }
-        });
+        Ok(WithChallenge {
+            challenge: Some(challenge),
+            table: complete_options(challenge, given, randomized),
+            node_arguments: complete_node_arguments(challenge, given, node_arguments),
+        })
+    }
+}
 
-        // A challenge's node arguments are meant for the built-in node.
-        let is_built_in = !given.has("bin") && !given.has("server");
-        let node_arguments = if is_built_in && node_arguments.is_empty() {
-            challenge.arguments.split_whitespace().map(str::to_owned).collect()
-        } else {
-            node_arguments.to_vec()
-        };
-        Ok(WithChallenge { challenge: Some(challenge), table, node_arguments })
+/// Adds the options of a challenge that are neither `given` nor `randomized`.
+fn complete_options<const COMMAND: u8>(
+    challenge: &Challenge,
+    given: &TableArguments<COMMAND>,
+    randomized: &[&str],
+) -> TableArguments<COMMAND> {
+    // The node options are alternatives, so any one of the user's replaces all of the challenge's.
+    let has_chosen_nodes = NODE_OPTIONS.iter().any(|name| given.has(name));
+    given.with_defaults(|name| {
+        let is_replaced = has_chosen_nodes && NODE_OPTIONS.contains(&name);
+        if is_replaced || randomized.contains(&name) { None } else { challenge.value(name) }
+    })
+}
+
+/// Returns the user's `node_arguments`. If there are none, a built-in node gets those of the challenge.
+fn complete_node_arguments<const COMMAND: u8>(
+    challenge: &Challenge,
+    given: &TableArguments<COMMAND>,
+    node_arguments: &[String],
+) -> Vec<String> {
+    let is_built_in = !given.has("bin") && !given.has("server");
+    if is_built_in && node_arguments.is_empty() {
+        challenge.arguments.split_whitespace().map(str::to_owned).collect()
+    } else {
+        node_arguments.to_vec()
     }
 }
 

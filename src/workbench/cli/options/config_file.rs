@@ -4,7 +4,7 @@
 //! file, so the commands that they print are complete without it.
 
 use std::cmp::Reverse;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
 use clap::error::ContextKind;
@@ -85,15 +85,20 @@ pub(super) fn expand(program: &Command, command: &Command, words: &[OsString]) -
     // The command line may lack options that the file supplies.
     let lenient_parser = command.clone().ignore_errors(true).no_binary_name(true);
     let given = lenient_parser.try_get_matches_from(words).unwrap_or_default();
-    let Ok(Some(mut paths)) = given.try_get_many::<PathBuf>(CONFIG) else { return Ok(None) };
-    let Some(path) = paths.next() else { return Ok(None) };
-    if paths.next().is_some() {
-        return Err(Rejection::error("--config can be given only once; put the options in one file"));
-    }
+    let Some(path) = config_path(&given)? else { return Ok(None) };
 
     let mut entries = read_entries(program, command, path)?;
     entries.retain(|entry| !is_overridden(entry.argument, command, &given));
     Ok(Some(combine(entries, words)))
+}
+
+/// Returns the file that `--config` names. Fails if the option is repeated.
+fn config_path(given: &ArgMatches) -> Result<Option<&PathBuf>, Rejection> {
+    let Ok(Some(mut paths)) = given.try_get_many::<PathBuf>(CONFIG) else { return Ok(None) };
+    if paths.len() > 1 {
+        return Err(Rejection::error("--config can be given only once; put the options in one file"));
+    }
+    Ok(paths.next())
 }
 
 /// Reads the arguments that a file sets for `command`, and warns about keys that only other commands use.
@@ -163,11 +168,7 @@ fn combine(entries: Vec<FileEntry<'_>>, words: &[OsString]) -> Expanded {
     for FileEntry { argument, values, place } in entries {
         if let Some(name) = argument.get_long() {
             origins.push(Origin { option: name.to_owned(), place });
-            for value in values {
-                let mut word = OsString::from(format!("--{name}="));
-                word.push(value);
-                options.push(word);
-            }
+            options.extend(values.iter().map(|value| option_word(name, value)));
         } else if !has_separator {
             // The only key without a long option is that of the arguments for the nodes.
             node_arguments.push("--".into());
@@ -175,6 +176,13 @@ fn combine(entries: Vec<FileEntry<'_>>, words: &[OsString]) -> Expanded {
         }
     }
     Expanded { words: [&options, words, &node_arguments].concat(), origins }
+}
+
+/// Returns `--name=value`.
+fn option_word(name: &str, value: &OsStr) -> OsString {
+    let mut word = OsString::from(format!("--{name}="));
+    word.push(value);
+    word
 }
 
 /// Returns the option with this long name or alias.
@@ -187,7 +195,10 @@ fn argument_for<'a>(command: &'a Command, key: &str) -> Option<&'a Arg> {
     if STORE_READERS.contains(&command.get_name()) && !STORE_KEYS.contains(&key) {
         return None;
     }
-    option_named(command, key).or_else(|| command.get_positionals().find(|it| key == ARGUMENTS && it.get_id() == key))
+    if key == ARGUMENTS {
+        return command.get_positionals().find(|it| it.get_id() == ARGUMENTS);
+    }
+    option_named(command, key)
 }
 
 /// Returns the main key of an argument, as opposed to an alias.
@@ -218,18 +229,13 @@ struct FileKeys<'a> {
 impl<'a> FileKeys<'a> {
     /// Parses the `text` of the file `name`, and adds each key. Fails with the first [`MAX_ERRORS`] errors.
     fn add_all(&mut self, name: &str, text: &str) -> Result<(), Rejection> {
-        let place_of = |offset: usize| format!("{name}, line {}", text[..offset].matches('\n').count() + 1);
-        let table = DeTable::parse(text).map_err(|error| {
-            let place = error.span().map_or(name.to_owned(), |span| place_of(span.start));
-            Rejection::error(format_args!("{place}: this is not valid TOML: {}", one_line(error.message())))
-        })?;
-
+        let table = DeTable::parse(text).map_err(|error| syntax_error(name, text, &error))?;
         let mut in_file_order: Vec<_> = table.get_ref().iter().collect();
         in_file_order.sort_by_key(|(key, _)| key.span().start);
 
         let mut errors = Vec::new();
         for (key, value) in in_file_order {
-            let place = place_of(key.span().start);
+            let place = describe_place(name, text, key.span().start);
             if let Err(error) = self.add(key.get_ref(), value.get_ref(), &place) {
                 errors.push(format!("{place}: {error}"));
             }
@@ -244,11 +250,7 @@ impl<'a> FileKeys<'a> {
     fn add(&mut self, key: &str, value: &DeValue<'_>, place: &str) -> Result<(), String> {
         self.refuse_forbidden(key)?;
         let Some(argument) = argument_for(self.command, key) else {
-            if !self.commands().any(|command| argument_for(command, key).is_some()) {
-                return Err(self.unknown(key, value));
-            }
-            self.unused.push(key.to_owned());
-            return Ok(());
+            return self.add_unused(key, value);
         };
 
         // TOML forbids a repeated key, but a key and its alias set the same argument.
@@ -259,9 +261,19 @@ impl<'a> FileKeys<'a> {
             return Err(format!("{key} takes the IDs of nodes, not their number; did you mean \"node-count\"?"));
         }
 
-        let texts = texts(argument, value).map_err(|expected| format!("{key} must be {expected}"))?;
-        let values = texts.into_iter().map(|text| self.resolved(argument, text)).collect();
+        let texts = value_texts(argument, value).map_err(|expected| format!("{key} must be {expected}"))?;
+        let values = texts.into_iter().map(|text| self.resolve_value(argument, text)).collect();
         self.entries.push(FileEntry { argument, values, place: place.to_owned() });
+        Ok(())
+    }
+
+    /// Records a key that this command lacks. Fails if no other command has it either.
+    fn add_unused(&mut self, key: &str, value: &DeValue<'_>) -> Result<(), String> {
+        let is_known = self.commands().any(|command| argument_for(command, key).is_some());
+        if !is_known {
+            return Err(self.unknown_key_error(key, value));
+        }
+        self.unused.push(key.to_owned());
         Ok(())
     }
 
@@ -288,7 +300,7 @@ impl<'a> FileKeys<'a> {
     }
 
     /// Returns the error for a key that no command has.
-    fn unknown(&self, key: &str, value: &DeValue<'_>) -> String {
+    fn unknown_key_error(&self, key: &str, value: &DeValue<'_>) -> String {
         let error = format!("unknown key \"{}\"", one_line(key));
         if value.is_table() {
             return format!("{error}; options belong at the top of the file, not in a table");
@@ -314,23 +326,25 @@ impl<'a> FileKeys<'a> {
     }
 
     /// Returns a value in which relative paths start at the current folder instead of the file's.
-    fn resolved(&self, argument: &Arg, text: String) -> OsString {
+    fn resolve_value(&self, argument: &Arg, text: String) -> OsString {
         match placeholder(argument) {
-            name if is_path(name) => self.path(&text).into(),
+            name if is_path(name) => self.resolve_path(&text).into(),
             "ARGUMENT" | "ARGUMENTS" => self.explicit_path(&text).map_or(text.into(), Into::into),
-            name if name.ends_with("COMMAND") => self.shell_command(&text).into(),
+            name if name.ends_with("COMMAND") => self.resolve_shell_command(&text).into(),
             _ => text.into(),
         }
     }
 
     /// Expands a leading `~/`, or else makes a relative path start at the file's folder.
-    fn path(&self, text: &str) -> PathBuf {
+    fn resolve_path(&self, text: &str) -> PathBuf {
         if let Some(in_home) = text.strip_prefix("~/")
             && let Some(home) = std::env::var_os("HOME")
         {
             return Path::new(&home).join(in_home);
         }
-        if text.is_empty() || self.folder.as_os_str().is_empty() {
+        let starts_at_current_folder = self.folder.as_os_str().is_empty();
+        // Joining would turn an empty value into the path of the folder.
+        if text.is_empty() || starts_at_current_folder {
             return text.into();
         }
         // Collecting the components removes the `.` from `folder/./file`.
@@ -344,19 +358,17 @@ impl<'a> FileKeys<'a> {
         if !is_marked {
             return None;
         }
-        std::path::absolute(self.path(word)).ok().filter(|path| path.exists())
+        std::path::absolute(self.resolve_path(word)).ok().filter(|path| path.exists())
     }
 
     /// Resolves the program of a shell command if it is a relative path, and those of its arguments that
     /// are [explicit paths](Self::explicit_path).
-    fn shell_command(&self, command: &str) -> String {
-        let pieces: Vec<_> = command.split_inclusive(char::is_whitespace).collect();
-        let program_index = pieces.iter().position(|piece| !piece.trim_end().is_empty());
-
+    fn resolve_shell_command(&self, command: &str) -> String {
         let mut resolved = String::new();
-        for (index, piece) in pieces.into_iter().enumerate() {
+        for piece in command.split_inclusive(char::is_whitespace) {
             let (word, whitespace) = piece.split_at(piece.trim_end().len());
-            let path = if Some(index) == program_index { self.program_path(word) } else { self.explicit_path(word) };
+            let is_first_word = !word.is_empty() && resolved.trim_end().is_empty();
+            let path = if is_first_word { self.program_path(word) } else { self.explicit_path(word) };
             match path {
                 Some(path) => resolved.push_str(&shell_word(&path.to_string_lossy())),
                 None => resolved.push_str(word),
@@ -372,7 +384,7 @@ impl<'a> FileKeys<'a> {
     fn program_path(&self, word: &str) -> Option<PathBuf> {
         // The shell looks up a word without a slash in `PATH`.
         let is_relative_path = word.contains('/') && Path::new(word).is_relative();
-        let path = self.path(word);
+        let path = self.resolve_path(word);
         if !is_relative_path || !path.is_file() {
             return self.explicit_path(word);
         }
@@ -383,12 +395,28 @@ impl<'a> FileKeys<'a> {
     }
 }
 
+/// Describes why the `text` of the file `name` is not TOML.
+fn syntax_error(name: &str, text: &str, error: &toml::de::Error) -> Rejection {
+    let place = match error.span() {
+        Some(span) => describe_place(name, text, span.start),
+        None => name.to_owned(),
+    };
+    Rejection::error(format_args!("{place}: this is not valid TOML: {}", one_line(error.message())))
+}
+
+/// Returns a place such as `test.toml, line 3` for a byte `offset` in the `text` of the file `name`.
+fn describe_place(name: &str, text: &str, offset: usize) -> String {
+    let line = text[..offset].matches('\n').count() + 1;
+    format!("{name}, line {line}")
+}
+
 /// Returns the key of `command` that differs from `key` only in case and leading hyphens, or else clap's suggestion.
 fn similar_key(command: &Command, key: &str) -> Option<String> {
     let name = key.trim_start_matches('-').to_lowercase();
     if let Some(option) = option_named(command, &name) {
         return Some(key_of(option).to_owned());
     }
+    // clap makes its suggestion only as part of the error for an unknown option.
     let error = command.clone().no_binary_name(true).try_get_matches_from([format!("--{name}")]).err()?;
     let suggestion = error.get(ContextKind::SuggestedArg)?.to_string();
     Some(suggestion.trim_start_matches('-').to_owned())
@@ -406,7 +434,7 @@ fn is_path(placeholder: &str) -> bool {
 /// `["a", "b"]` becomes `a` and `b` for a repeatable option, but `a,b` for an option that takes a comma-separated list.
 ///
 /// If the value has the wrong type, the error describes the expected type.
-fn texts(argument: &Arg, value: &DeValue<'_>) -> Result<Vec<String>, &'static str> {
+fn value_texts(argument: &Arg, value: &DeValue<'_>) -> Result<Vec<String>, &'static str> {
     let placeholder = placeholder(argument);
     if placeholder == "BOOL" {
         return switch_texts(argument, value);
@@ -415,12 +443,7 @@ fn texts(argument: &Arg, value: &DeValue<'_>) -> Result<Vec<String>, &'static st
     let is_repeatable = matches!(argument.get_action(), ArgAction::Append);
     let is_comma_separated = is_list(placeholder);
     let takes_several = is_repeatable || is_comma_separated;
-    let expected = match (is_path(placeholder), takes_several) {
-        (true, false) => "a path in quotes",
-        (true, true) => "a path in quotes, or a list of such paths",
-        (false, false) => "a string or a number",
-        (false, true) => "a string, a number, or a list of those",
-    };
+    let expected = expected_type(placeholder, takes_several);
     let text_of = |scalar: &DeValue<'_>| scalar_text(scalar, placeholder).ok_or(expected);
 
     let Some(list) = value.as_array() else { return Ok(vec![text_of(value)?]) };
@@ -432,6 +455,16 @@ fn texts(argument: &Arg, value: &DeValue<'_>) -> Result<Vec<String>, &'static st
         return Err("a list whose elements have no commas");
     }
     Ok(if is_repeatable { texts } else { vec![texts.join(",")] })
+}
+
+/// Describes the TOML values that an option accepts, in words that follow "must be".
+fn expected_type(placeholder: &str, takes_several: bool) -> &'static str {
+    match (is_path(placeholder), takes_several) {
+        (true, false) => "a path in quotes",
+        (true, true) => "a path in quotes, or a list of such paths",
+        (false, false) => "a string or a number",
+        (false, true) => "a string, a number, or a list of those",
+    }
 }
 
 /// Converts the TOML value of a switch to its command-line value. An empty list means that the switch is not passed. If

@@ -100,7 +100,7 @@ pub(in crate::cli) fn change(id: &'static str, change: fn(Arg) -> Arg) -> impl F
     move |argument| if argument.get_id() == id { change(argument) } else { argument }
 }
 
-/// Replaces the default in the help of `--check-timeout`.
+/// Replaces the default of 60s in the help of `--check-timeout`, for a command that limits the checker's steps instead.
 pub(in crate::cli) fn with_default_in_steps(argument: Arg) -> Arg {
     let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
     let default = "a fixed number of steps, which gives the same verdict on every machine; 60s for --checker";

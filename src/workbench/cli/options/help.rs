@@ -81,21 +81,31 @@ pub(super) fn brief(mut command: Command, name: &str) -> Command {
         command = command.override_usage(format!("{name} [OPTIONS] [-- ARGUMENTS]"));
     }
 
-    // The arguments form one list, without headings, long texts or aliases.
-    command = command.mut_args(|argument| {
-        let is_hidden = argument.is_hide_set() || (shows_only_briefs && !has_brief(&argument));
-        argument.hide(is_hidden).long_help(None).help_heading(None).visible_alias(None)
-    });
-    command = command.next_help_heading(None).disable_help_flag(true).arg(help_flag().hide(true));
-
-    command = command.mut_subcommands(|subcommand| {
-        let full_name = format!("{name} {}", subcommand.get_name());
-        let is_hidden = subcommand.is_hide_set() || shows_only_briefs;
-        brief(subcommand.hide(is_hidden), &full_name)
-    });
-
     let ending = brief_ending(&command, name);
-    command.after_help(ending).after_long_help(None).styles(STYLES).max_term_width(BRIEF_WIDTH)
+    command
+        .mut_args(|argument| brief_argument(argument, shows_only_briefs))
+        .next_help_heading(None)
+        .disable_help_flag(true)
+        .arg(help_flag().hide(true))
+        .mut_subcommands(|subcommand| brief_subcommand(subcommand, name, shows_only_briefs))
+        .after_help(ending)
+        .after_long_help(None)
+        .styles(STYLES)
+        .max_term_width(BRIEF_WIDTH)
+}
+
+/// Prepares an argument for `-h`, in which the arguments form one list, without headings, long texts or aliases.
+fn brief_argument(argument: Arg, shows_only_briefs: bool) -> Arg {
+    let is_left_out = shows_only_briefs && !has_brief(&argument);
+    let is_hidden = argument.is_hide_set() || is_left_out;
+    argument.hide(is_hidden).long_help(None).help_heading(None).visible_alias(None)
+}
+
+/// Prepares a subcommand for its own `-h`, and hides it from that of a parent that `shows_only_briefs`.
+fn brief_subcommand(subcommand: Command, parent_name: &str, shows_only_briefs: bool) -> Command {
+    let full_name = format!("{parent_name} {}", subcommand.get_name());
+    let is_hidden = subcommand.is_hide_set() || shows_only_briefs;
+    brief(subcommand.hide(is_hidden), &full_name)
 }
 
 /// Returns the last lines of `-h`, which refer to `--help`.
@@ -118,13 +128,16 @@ pub(in crate::cli) fn heading(text: &str) -> String {
 
 /// Returns the end of `--help`: the list of workloads, one per line, followed by `after`.
 pub(in crate::cli) fn workloads(after: &str) -> StyledStr {
-    let line = |kind: WorkloadKind| {
-        let name = kind.name();
-        let padding = " ".repeat(WORKLOAD_NAME_WIDTH - name.len());
-        format!("\n  {LITERAL}{name}{LITERAL:#}{padding}{}", kind.descriptor().about)
-    };
-    let list: String = WorkloadKind::all().map(line).collect();
-    format!("{}{list}\n\n{after}", heading("Workloads")).trim_end().to_owned().into()
+    let lines: Vec<_> = WorkloadKind::all().map(workload_line).collect();
+    let text = format!("{}\n{}\n\n{after}", heading("Workloads"), lines.join("\n"));
+    text.trim_end().to_owned().into()
+}
+
+/// Formats a workload's name and description as two columns. Only the name is styled, and not its padding.
+fn workload_line(kind: WorkloadKind) -> String {
+    let name = kind.name();
+    let padding = " ".repeat(WORKLOAD_NAME_WIDTH.saturating_sub(name.len()));
+    format!("  {LITERAL}{name}{LITERAL:#}{padding}{}", kind.descriptor().about)
 }
 
 /// Returns the end of `-h`: the names of Maelstrom's workloads.

@@ -16,56 +16,67 @@ pub(in crate::cli) fn parse<T: Parser>(
     arguments: impl IntoIterator<Item = OsString>,
 ) -> Result<(T, Vec<Origin>), Rejection> {
     let arguments: Vec<_> = arguments.into_iter().collect();
-    let dash_errors: Vec<_> = arguments.iter().filter_map(|argument| typographic_dash(argument)).collect();
-    if !dash_errors.is_empty() {
-        return Err(Rejection::Errors(dash_errors));
-    }
+    refuse_typographic_dashes(&arguments)?;
 
     let program = for_parsing(T::command());
-    let (command, depth) = selected(&program, &arguments);
+    let (command, depth) = selected_subcommand(&program, &arguments);
     let (command_path, words) = arguments.split_at(depth);
     let words = attach_hyphen_values(command, words);
-    let mut parsed = matches(&program, &[command_path, &words].concat());
-    let error_kind = parsed.as_ref().err().map(clap::Error::kind);
-    if matches!(error_kind, Some(ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand)) {
-        return Err(help_text(T::command(), command_path, &words));
+
+    let without_file = parse_words(&program, command_path, &words);
+    match &without_file {
+        Err(error) if is_help_request(error) => return Err(help_text(T::command(), command_path, &words)),
+        // A file can supply a missing option, but cannot correct any other error.
+        Err(error) if error.kind() != ErrorKind::MissingRequiredArgument => return Err(rejection(error)),
+        Ok(_) | Err(_) => {}
     }
 
-    // A file can supply a missing option, but cannot correct any other error.
-    let mut origins = Vec::new();
-    if matches!(error_kind, None | Some(ErrorKind::MissingRequiredArgument))
-        && let Some(expanded) = config_file::expand(&program, command, &words)?
-    {
-        parsed = matches(&program, &[command_path, &expanded.words].concat());
-        origins = expanded.origins;
-    }
-
-    match parsed.and_then(|mut matches| T::from_arg_matches_mut(&mut matches)) {
-        Ok(value) => Ok((value, origins)),
-        Err(error) => Err(rejection(&error)),
-    }
+    let (parsed, origins) = match config_file::expand(&program, command, &words)? {
+        Some(expanded) => (parse_words(&program, command_path, &expanded.words), expanded.origins),
+        None => (without_file, Vec::new()),
+    };
+    let mut matches = parsed.map_err(|error| rejection(&error))?;
+    let value = T::from_arg_matches_mut(&mut matches).map_err(|error| rejection(&error))?;
+    Ok((value, origins))
 }
 
-/// Parses the words that follow the program's name.
-fn matches(program: &Command, words: &[OsString]) -> Result<ArgMatches, clap::Error> {
-    program.clone().try_get_matches_from([&[program.get_name().into()], words].concat())
+fn refuse_typographic_dashes(arguments: &[OsString]) -> Result<(), Rejection> {
+    let errors: Vec<_> = arguments.iter().filter_map(|argument| typographic_dash(argument)).collect();
+    if errors.is_empty() { Ok(()) } else { Err(Rejection::Errors(errors)) }
+}
+
+fn is_help_request(error: &clap::Error) -> bool {
+    matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand)
+}
+
+/// Parses `words` as the arguments of the subcommand at `command_path`.
+fn parse_words(program: &Command, command_path: &[OsString], words: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    program.clone().try_get_matches_from([&[program.get_name().into()], command_path, words].concat())
 }
 
 /// Lets a repeated option replace its value, and lets every switch take `=true` or `=false`. The help is rendered
 /// without this change, so that it does not show a value beside each switch.
 fn for_parsing(command: Command) -> Command {
-    let with_value = |argument: Arg| {
-        if !matches!(argument.get_action(), ArgAction::SetTrue) {
-            return argument;
-        }
-        let optional = argument.action(ArgAction::Set).num_args(0..=1).require_equals(true).value_name("BOOL");
-        optional.value_parser(value_parser!(bool)).default_missing_value("true").default_value("false")
-    };
-    command.args_override_self(true).mut_args(with_value).mut_subcommands(for_parsing)
+    command.args_override_self(true).mut_args(with_optional_bool).mut_subcommands(for_parsing)
+}
+
+/// Lets a switch take `=true` or `=false`. Returns any other argument unchanged.
+fn with_optional_bool(argument: Arg) -> Arg {
+    if !matches!(argument.get_action(), ArgAction::SetTrue) {
+        return argument;
+    }
+    argument
+        .action(ArgAction::Set)
+        .num_args(0..=1)
+        .require_equals(true)
+        .value_name("BOOL")
+        .value_parser(value_parser!(bool))
+        .default_missing_value("true")
+        .default_value("false")
 }
 
 /// Returns the subcommand that the first words select, and the number of those words.
-fn selected<'a>(mut command: &'a Command, words: &[OsString]) -> (&'a Command, usize) {
+fn selected_subcommand<'a>(mut command: &'a Command, words: &[OsString]) -> (&'a Command, usize) {
     let mut depth = 0;
     while let Some(subcommand) = words.get(depth).and_then(|word| command.find_subcommand(word)) {
         command = subcommand;
@@ -83,14 +94,8 @@ fn help_text(program: Command, command_path: &[OsString], words: &[OsString]) ->
 
     // clap needs no flag to show the help for `help COMMAND` or for a missing command.
     let is_help_command = help_flag.is_none() && words.first().is_some_and(|first| first == "help");
-    let mut request = command_path.to_vec();
-    if is_help_command {
-        request.extend_from_slice(words);
-    } else if !words.is_empty() {
-        request.push("--help".into());
-    }
-
-    let help = matches(&program, &request).expect_err("clap returns help as an error");
+    let request = if is_help_command || words.is_empty() { words } else { &["--help".into()] };
+    let help = parse_words(&program, command_path, request).expect_err("clap returns help as an error");
     rejection(&help)
 }
 
@@ -100,18 +105,22 @@ fn help_text(program: Command, command_path: &[OsString], words: &[OsString]) ->
 /// --quiet` would write a file named `--quiet`.
 fn attach_hyphen_values(command: &Command, words: &[OsString]) -> Vec<OsString> {
     let mut attached = Vec::new();
-    let mut words = words.iter().cloned().peekable();
-    while let Some(mut word) = words.next_if(|word| word != "--") {
-        if let Some(option) = option_with_value(command, &word)
-            && let Some(value) = words.next_if(|next| is_hyphen_value(command, option, next))
-        {
-            word.push("=");
-            word.push(value);
+    let mut unread = words;
+    while let [word, next, ..] = unread
+        && word != "--"
+    {
+        let has_hyphen_value =
+            option_with_value(command, word).is_some_and(|option| is_hyphen_value(command, option, next));
+        if has_hyphen_value {
+            attached.push([word.as_os_str(), next].join(OsStr::new("=")));
+            unread = &unread[2..];
+        } else {
+            attached.push(word.clone());
+            unread = &unread[1..];
         }
-        attached.push(word);
     }
-    // `--` and the words after it stay as they are.
-    attached.extend(words);
+    // A single last word stays as it is, and so do `--` and the words after it.
+    attached.extend_from_slice(unread);
     attached
 }
 

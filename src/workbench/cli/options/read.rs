@@ -5,8 +5,7 @@ use std::path::Path;
 use gossip_gloomers_diagnosis::limits::MAX_RUNS;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::can_trace;
-use gossip_gloomers_simulator::config::options::Overrides;
-use gossip_gloomers_simulator::config::options::{BareNumber, WorkloadChoice};
+use gossip_gloomers_simulator::config::options::{Overrides, WorkloadChoice};
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::runner::virtual_time_obstacle;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
@@ -19,6 +18,7 @@ use super::error::Rejection;
 use super::reader::OptionReader;
 use crate::cli::output::warn;
 use crate::report::challenges::Challenge;
+use crate::report::options::ReportOptions;
 
 /// Converts arguments to options, or returns all errors.
 pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, Rejection> {
@@ -31,15 +31,12 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let workload = if table.has("workload") { WorkloadChoice::Named } else { WorkloadChoice::Omitted };
     let config = configure(&given, workload, challenge);
 
-    let mut report = reader.report(&arguments.check_timeout, &arguments.printing, &arguments.files);
-    report.store = arguments.common.store();
-    report.is_seed_random = !given.has("seed");
+    let report = read_report_options(arguments, &given, &mut reader);
     let test_count = reader.count("test-count", arguments.test_count.as_ref(), u64::MAX);
-    let experiments = reader.value("experiments", time.experiments.as_ref(), |text| {
-        text.parse().map_err(|_| "Must be a non-negative integer")
-    });
+    let experiments = reader.value("experiments", time.experiments.as_ref(), parse_experiments);
     let until = read_first_stop(time, &config, &mut reader);
 
+    // Validation comes last, because it also reports the errors that the reader has collected above.
     validate(&given, &config, workload, time, &mut reader)?;
 
     Ok(TestOptions {
@@ -62,6 +59,16 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     })
 }
 
+/// Reads how and where the test reports its results.
+fn read_report_options(arguments: &TestArguments, given: &Overrides, reader: &mut OptionReader) -> ReportOptions {
+    let report = reader.report(&arguments.check_timeout, &arguments.printing, &arguments.files);
+    ReportOptions { store: arguments.common.store(), is_seed_random: !given.has("seed"), ..report }
+}
+
+fn parse_experiments(text: &str) -> Result<usize, &'static str> {
+    text.parse().map_err(|_| "Must be a non-negative integer")
+}
+
 /// Checks that the options of a test fit together. Also fails if `reader` already has errors.
 fn validate(
     given: &Overrides,
@@ -74,7 +81,8 @@ fn validate(
     // `given` has only the valid options. After an invalid workload, it is unknown which node the user meant.
     let is_workload_invalid = matches!(workload, WorkloadChoice::Named) && !given.has("workload");
     if !is_workload_invalid {
-        reader.add_errors(node_errors(config, given.test.durable));
+        let wants_disks = given.test.durable;
+        reader.add_errors(node_errors(config, wants_disks));
     }
     reader.add_errors(inspection_errors(time, config));
     reader.check()?;
@@ -95,7 +103,7 @@ fn configure(given: &Overrides, workload: WorkloadChoice, challenge: Option<&Cha
 
 /// Reads the time at which the test first stops for inspection. `--interactive` without `--until` stops at the start.
 fn read_first_stop(time: &TimeArguments, config: &TestConfig, reader: &mut OptionReader) -> Option<Duration> {
-    let until = reader.duration("until", BareNumber::Refused, time.until.as_ref(), |_| None);
+    let until = reader.duration_with_unit("until", time.until.as_ref());
     if until.is_none() && !time.interactive {
         return None;
     }
@@ -212,15 +220,23 @@ pub(in crate::cli) fn node_errors(config: &TestConfig, wants_disks: bool) -> Vec
 /// among these arguments, so the error then suggests the missing option.
 fn builtin_arguments_error(workload: WorkloadKind, arguments: &[String]) -> Option<String> {
     let error = workload.node()?.check(arguments).err()?;
-    let Some(first) = arguments.first() else { return Some(error) };
-    let forgotten_option = if WorkloadKind::named(first).is_ok() {
-        "-w"
-    } else if Path::new(first).is_file() {
-        "--bin"
+    if let Some(first) = arguments.first()
+        && let Some(option) = forgotten_option(first)
+    {
+        return Some(format!("Unexpected argument {first}; did you mean {option} {first}?"));
+    }
+    Some(error)
+}
+
+/// Returns the option that belongs before `word`, if that word names a workload or a file.
+fn forgotten_option(word: &str) -> Option<&'static str> {
+    if WorkloadKind::named(word).is_ok() {
+        Some("-w")
+    } else if Path::new(word).is_file() {
+        Some("--bin")
     } else {
-        return Some(error);
-    };
-    Some(format!("Unexpected argument {first}; did you mean {forgotten_option} {first}?"))
+        None
+    }
 }
 
 /// Returns the error for `--durable` if the workload's built-in node does not persist any state.

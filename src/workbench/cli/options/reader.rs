@@ -57,11 +57,7 @@ impl OptionReader {
         test: TestConfig,
     ) -> Overrides {
         let (overrides, refused) = Overrides::read(test, |option| arguments.values(option.name).to_vec());
-        for InvalidValue { option, text, refusal } in refused {
-            let reason = refusal.reason.unwrap_or_else(|| format!("Must {}", (option.must)()));
-            let hint = refusal.unknown.map(|word| did_you_mean(&word, &(option.choices)()));
-            self.errors.push(OptionError::invalid_value(option.name, &text, reason + &hint.unwrap_or_default()));
-        }
+        self.errors.extend(refused.into_iter().map(describe_invalid_value));
         overrides
     }
 
@@ -95,21 +91,31 @@ impl OptionReader {
         })
     }
 
-    /// Converts a duration. `check` returns the requirement that a duration does not meet, if there is one.
+    /// Converts a duration. To refuse it, `unmet_requirement` returns the words that follow "Must" in the error.
     pub(in crate::cli) fn duration(
         &mut self,
         option: &'static str,
         bare: BareNumber,
         text: Option<&String>,
-        check: impl FnOnce(Duration) -> Option<&'static str>,
+        unmet_requirement: impl FnOnce(Duration) -> Option<&'static str>,
     ) -> Option<Duration> {
         self.value(option, text, |text| {
+            // The parser of durations gives a reason with every refusal.
             let value = duration(text, bare).map_err(|Refusal { reason, .. }| reason.unwrap_or_default())?;
-            match check(value) {
+            match unmet_requirement(value) {
                 Some(requirement) => Err(format!("Must {requirement}")),
                 None => Ok(value),
             }
         })
+    }
+
+    /// Converts a duration of any length, which must have a unit.
+    pub(in crate::cli) fn duration_with_unit(
+        &mut self,
+        option: &'static str,
+        text: Option<&String>,
+    ) -> Option<Duration> {
+        self.duration(option, BareNumber::Refused, text, |_| None)
     }
 
     pub(in crate::cli) fn check_timeout(&mut self, CheckTimeout { check_timeout }: &CheckTimeout) -> Option<Duration> {
@@ -172,4 +178,13 @@ impl OptionReader {
             None => error.message,
         }
     }
+}
+
+/// Describes a value that an option refuses, and suggests a similar choice for an unknown word.
+fn describe_invalid_value(InvalidValue { option, text, refusal }: InvalidValue) -> OptionError {
+    let mut reason = refusal.reason.unwrap_or_else(|| format!("Must {}", (option.must)()));
+    if let Some(word) = refusal.unknown {
+        reason += &did_you_mean(&word, &(option.choices)());
+    }
+    OptionError::invalid_value(option.name, &text, reason)
 }
