@@ -360,11 +360,8 @@ fn distinct_parts(paths: &[PathBuf]) -> Vec<String> {
 /// Returns the deepest folder that contains all `paths`, or the empty path if there is none. `paths` must not be empty.
 fn common_parent(paths: &[PathBuf]) -> &Path {
     let parents: Vec<&Path> = paths.iter().map(|path| path.parent().unwrap_or(Path::new(""))).collect();
-    let mut common = parents[0];
-    while !parents.iter().all(|parent| parent.starts_with(common)) {
-        common = common.parent().unwrap_or(common);
-    }
-    common
+    let contains_all = |folder: &&Path| parents.iter().all(|parent| parent.starts_with(folder));
+    parents[0].ancestors().find(contains_all).unwrap_or(Path::new(""))
 }
 
 /// Returns the challenges that match any of the `requested` names, or all challenges if there are no names.
@@ -511,6 +508,7 @@ mod tests {
         assert_eq!(names(["submissions/ada/", "submissions/ben/"]), ["ada", "ben"]);
         assert_eq!(names(["/class/ada/bin", "/class/ben/bin"]), ["ada/bin", "ben/bin"]);
         assert_eq!(names(["ada", "/class/ben"]), ["ada", "/class/ben"]);
+        assert_eq!(names(["/class/ada", "ben"]), ["/class/ada", "ben"]);
         assert_eq!(names(["mine", "mine/old"]), ["mine", "mine/old"]);
     }
 
