@@ -97,6 +97,28 @@ impl<O: Write, E: Write> ReportWriter<O, E> {
         let filter = if has_colors { Filter::keeping_styles() } else { Filter::default() };
         Self { filter, ..self }
     }
+
+    /// Writes `text` to stdout. If that fails, `text` and later output go to stderr, or nowhere for a closed pipe.
+    fn write_to_stdout(&mut self, text: &str) {
+        match write_and_flush(&mut self.stdout, text) {
+            Ok(()) => {}
+            // The reader, such as `head`, wants no more output.
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => self.destination = Destination::Nowhere,
+            Err(error) => {
+                self.destination = Destination::Stderr;
+                writeln!(self.stderr, "Cannot write to stdout ({error}); continuing on stderr:").ok();
+                self.write_to_stderr(text);
+            }
+        }
+    }
+
+    /// Writes `text` to stderr. If that fails, all later output is discarded.
+    fn write_to_stderr(&mut self, text: &str) {
+        let written = write_and_flush(&mut self.stderr, text);
+        if written.is_err() {
+            self.destination = Destination::Nowhere;
+        }
+    }
 }
 
 impl<O: Write, E: Write> Write for ReportWriter<O, E> {
@@ -111,23 +133,10 @@ impl<O: Write, E: Write> Write for ReportWriter<O, E> {
     /// Writes the buffer, and moves on to the next destination after an error. Never fails.
     fn flush(&mut self) -> io::Result<()> {
         let text = self.filter.apply(&String::from_utf8_lossy(&self.buffer));
-        if let Destination::Stdout = self.destination
-            && let Err(error) = write_and_flush(&mut self.stdout, &text)
-        {
-            if error.kind() == io::ErrorKind::BrokenPipe {
-                // The reader, such as `head`, wants no more output.
-                self.destination = Destination::Nowhere;
-            } else {
-                self.destination = Destination::Stderr;
-                writeln!(self.stderr, "Cannot write to stdout ({error}); continuing on stderr:").ok();
-            }
-        }
-
-        // The destination may have changed above, in which case stderr gets the text that stdout has refused.
-        if let Destination::Stderr = self.destination
-            && write_and_flush(&mut self.stderr, &text).is_err()
-        {
-            self.destination = Destination::Nowhere;
+        match self.destination {
+            Destination::Stdout => self.write_to_stdout(&text),
+            Destination::Stderr => self.write_to_stderr(&text),
+            Destination::Nowhere => {}
         }
         self.buffer.clear();
         Ok(())

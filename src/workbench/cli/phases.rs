@@ -35,23 +35,27 @@ pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalH
         progress = progress.in_virtual_time();
     }
 
-    let announce = progress.announcer();
-    let is_plan = options.config.scenario.plan().is_some();
-    // This is called for a failure that is detected while the test runs, and returns whether to end the test now.
-    let end_or_announce = |kind: &FailureKind, failure: &Failure| {
-        // With `--until`, the test must reach the time that the user wants to inspect.
-        let ends_test = options.config.ends_at(kind) && options.until.is_none();
-        // If the test goes on, tell the user about the failure. A plan is so short that its report comes soon enough.
-        if !ends_test && !is_plan {
-            announce(failure);
-        }
-        ends_test
-    };
-    let outcome = judge::execute_until(&options.config, &host, &mut progress, &end_or_announce);
+    let on_failure = failure_handler(options, progress.announcer());
+    let outcome = judge::execute_until(&options.config, &host, &mut progress, &on_failure);
 
     progress.note_slow_start(&options.config);
     save_scenario(&progress, store);
     outcome
+}
+
+/// Returns the callback for a failure that is detected while the test runs. The callback returns whether to end the
+/// test now, and announces the failure if the test goes on.
+fn failure_handler(options: &TestOptions, announce: impl Fn(&Failure)) -> impl Fn(&FailureKind, &Failure) -> bool {
+    let is_plan = options.config.scenario.plan().is_some();
+    move |kind, failure| {
+        // With `--until`, the test must reach the time that the user wants to inspect.
+        let ends_test = options.config.ends_at(kind) && options.until.is_none();
+        // A plan is so short that its report comes soon enough.
+        if !ends_test && !is_plan {
+            announce(failure);
+        }
+        ends_test
+    }
 }
 
 /// Directs the nodes' logs and data into the run folder.

@@ -55,7 +55,7 @@ pub struct TestProgress<'a> {
     activity: Option<Activity>,
     began: Instant,
     /// The real time until all nodes had replied to `init`.
-    start_time: Option<Duration>,
+    startup_duration: Option<Duration>,
     invoked: u64,
     faults: FaultSpans,
     next_update: NextUpdate,
@@ -76,13 +76,18 @@ struct Inspection {
 
 /// Reads stdin, and reports the end of input once a signal is caught.
 #[derive(Debug)]
-struct InterruptibleStdin<'a>(Option<SignalGuard<'a>>);
+struct InterruptibleStdin<'a> {
+    signals: Option<SignalGuard<'a>>,
+}
 
 impl Read for InterruptibleStdin<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let stdin = io::stdin();
-        if self.0.as_ref().is_some_and(|caught| !caught.wait_for(&stdin)) {
-            return Ok(0);
+        if let Some(signals) = &self.signals {
+            let has_input = signals.wait_for(&stdin);
+            if !has_input {
+                return Ok(0);
+            }
         }
         // Bypass the standard library's buffer, because the next wait would not see input left in that buffer.
         Ok(rustix::io::read(&stdin, into)?)
@@ -114,19 +119,19 @@ impl<'a> TestProgress<'a> {
             phase: Phase::Starting,
             activity: None,
             began: Instant::now(),
-            start_time: None,
+            startup_duration: None,
             invoked: 0,
             faults: FaultSpans::default(),
             next_update: NextUpdate::OnFirstOperation,
             crash_kinds: Vec::new(),
             inspection,
-            input: BufReader::new(InterruptibleStdin(None)),
+            input: BufReader::new(InterruptibleStdin { signals: None }),
         }
     }
 
     /// Interrupts the test when a signal is caught.
     pub fn until(mut self, caught: SignalGuard<'a>) -> Self {
-        self.input = BufReader::new(InterruptibleStdin(Some(caught)));
+        self.input = BufReader::new(InterruptibleStdin { signals: Some(caught) });
         self
     }
 
@@ -153,20 +158,17 @@ impl<'a> TestProgress<'a> {
             }
             may_announce.set(false);
 
-            let first_kind = &failure.kinds[0];
-            let is_node_failure = matches!(first_kind.source(), KindSource::Crash | KindSource::Check(Check::Muted));
-            if is_node_failure && prints_node_failures {
-                // `on_death` or `on_muted` reports this failure.
-                return;
+            let is_printed_elsewhere = is_node_failure(failure) && prints_node_failures;
+            if !is_printed_elsewhere {
+                above_bar(bar.as_ref(), || warn(format_args!("The test has already failed, and goes on ({failure}).")));
             }
-            above_bar(bar.as_ref(), || warn(format_args!("The test has already failed, and goes on ({failure}).")));
         }
     }
 
     /// Prints a note if starting the nodes took most of the test's time. Only the first such test gets one.
     pub fn note_slow_start(&self, config: &TestConfig) {
         static NOTED: Once = Once::new();
-        let Some((program, start)) = config.subject.program().zip(self.start_time) else { return };
+        let Some((program, start)) = config.subject.program().zip(self.startup_duration) else { return };
         let search_path = std::env::var_os("PATH").unwrap_or_default();
         let total = self.began.elapsed();
         if let Some(note) = slow_start::note(program, &search_path, Timing { start, total }, progress_delay()) {
@@ -176,29 +178,42 @@ impl<'a> TestProgress<'a> {
 
     /// Returns whether an update is due at test time `time_ns`, and if so schedules the next one.
     fn take_due_update(&mut self, time_ns: i64) -> bool {
+        let Some(following) = self.following_update(time_ns) else { return false };
+        let is_first = matches!(self.next_update, NextUpdate::OnFirstOperation);
+        self.next_update = following;
+        // A bar appears at once, but the first line waits for a whole interval.
+        self.bar.is_some() || !is_first
+    }
+
+    /// Returns the update that follows the scheduled one, or `None` if the scheduled one is still ahead.
+    fn following_update(&self, time_ns: i64) -> Option<NextUpdate> {
         let interval = if self.bar.is_some() { BAR_INTERVAL } else { LINE_INTERVAL };
-        let interval_ns = || i64::try_from(interval.as_nanos()).expect("the interval is a few seconds at most");
-        match &mut self.next_update {
-            NextUpdate::OnFirstOperation => {
-                self.next_update = NextUpdate::AtTestTime(time_ns + interval_ns());
-                // A bar appears at once, but the first line waits for a whole interval.
-                self.bar.is_some()
+        match self.next_update {
+            NextUpdate::AtTestTime(due_ns) if time_ns < due_ns => None,
+            NextUpdate::AtTestTime(_) | NextUpdate::OnFirstOperation => {
+                let interval_ns = i64::try_from(interval.as_nanos()).expect("the interval is a few seconds at most");
+                Some(NextUpdate::AtTestTime(time_ns + interval_ns))
             }
-            NextUpdate::AtTestTime(next_ns) => {
-                let due = time_ns >= *next_ns;
-                if due {
-                    *next_ns = time_ns + interval_ns();
-                }
-                due
-            }
-            NextUpdate::AtInstant(next) => {
+            NextUpdate::AtInstant(due) => {
                 let now = Instant::now();
-                let due = now >= *next;
-                if due {
-                    *next = now + interval;
-                }
-                due
+                if now < due { None } else { Some(NextUpdate::AtInstant(now + interval)) }
             }
+        }
+    }
+
+    /// Shows the status at test time `time_ns`, in the bar or as a line.
+    fn show_status(&self, time_ns: i64) {
+        // The phase needs no display of its own while operations show progress.
+        if let Some(activity) = &self.activity {
+            activity.postpone();
+        }
+        let seconds = u64::try_from(time_ns / NANOS_PER_SECOND).expect("operation times are not negative");
+        match &self.bar {
+            Some(bar) => {
+                bar.set_message(self.status(time_ns));
+                bar.set_position(seconds);
+            }
+            None => self.print(&format!("{seconds:>4} s  {}", self.status(time_ns))),
         }
     }
 
@@ -224,6 +239,7 @@ impl<'a> TestProgress<'a> {
     /// Replaces the previous phase's `Activity` with one for the current phase. The activity shows the name of the
     /// phase if the phase takes long.
     fn begin_activity(&mut self) {
+        // The previous activity ends first, because the new one would otherwise be nested in it.
         self.activity = None;
         // A test in real time needs no activity, because `announce_phase` shows its phases. During an inspection, the
         // activity's output would overwrite the prompt.
@@ -231,14 +247,13 @@ impl<'a> TestProgress<'a> {
             return;
         }
 
-        let mut activity = Activity::begin(phase_name(self.phase));
-        // Show the activity in the progress bar, except in the last phase, in which the bar is gone.
-        if self.phase != Phase::Ending
-            && let Some(bar) = self.bar.clone()
-        {
-            activity = activity.shown_by(move |line| bar.set_message(line.to_owned()));
-        }
-        self.activity = Some(activity);
+        let activity = Activity::begin(phase_name(self.phase));
+        // The bar is gone in the last phase.
+        let visible_bar = if self.phase == Phase::Ending { None } else { self.bar.clone() };
+        self.activity = match visible_bar {
+            Some(bar) => Some(activity.shown_by(move |line| bar.set_message(line.to_owned()))),
+            None => Some(activity),
+        };
     }
 
     /// Shows the name of the phase that has just begun. The last phase clears the bar instead, if there is one.
@@ -282,7 +297,7 @@ impl<'a> TestProgress<'a> {
 
     /// Describes the test up to `time_ns`, as in `50 ops, 9.8/s, 2 faults (active: kill)`.
     #[expect(clippy::cast_precision_loss, reason = "the rate is only displayed")]
-    fn state(&self, time_ns: i64) -> String {
+    fn status(&self, time_ns: i64) -> String {
         let seconds = time_ns as f64 / NANOS_PER_SECOND as f64;
         let rate = self.invoked as f64 / seconds.max(MIN_RATE_PERIOD.as_secs_f64());
         let operations = format!("{} ops, {rate:.1}/s", self.invoked);
@@ -295,6 +310,11 @@ impl<'a> TestProgress<'a> {
         let active = if names.is_empty() { "none".to_owned() } else { Vec::from_iter(names).join(", ") };
         format!("{operations}, {} (active: {active})", counted(fault_count, "fault"))
     }
+}
+
+/// Returns whether the first kind of a failure is a crash or a muted node, which `on_death` and `on_muted` report.
+fn is_node_failure(failure: &Failure) -> bool {
+    matches!(failure.kinds[0].source(), KindSource::Crash | KindSource::Check(Check::Muted))
 }
 
 /// Creates the bar, if progress is wanted and stderr is a terminal that nothing else writes to during the test.
@@ -325,7 +345,7 @@ impl Watch for TestProgress<'_> {
     fn on_phase(&mut self, phase: Phase) {
         self.phase = phase;
         if phase == Phase::SettingUp {
-            self.start_time = Some(self.began.elapsed());
+            self.startup_duration = Some(self.began.elapsed());
         }
 
         shutdown::set_history(self.history_state());
@@ -347,21 +367,8 @@ impl Watch for TestProgress<'_> {
             return;
         }
         let is_due = self.take_due_update(op.time);
-        if !is_due {
-            return;
-        }
-
-        // The phase needs no display of its own while operations show progress.
-        if let Some(activity) = &self.activity {
-            activity.postpone();
-        }
-        let seconds = u64::try_from(op.time / NANOS_PER_SECOND).expect("operation times are not negative");
-        match &self.bar {
-            Some(bar) => {
-                bar.set_message(self.state(op.time));
-                bar.set_position(seconds);
-            }
-            None => self.print(&format!("{seconds:>4} s  {}", self.state(op.time))),
+        if is_due {
+            self.show_status(op.time);
         }
     }
 
@@ -457,7 +464,7 @@ mod tests {
             let (kind, process) = (OpKind::Info, Process::Nemesis);
             let op = Op { index: 0, time: 0, kind, process, f: f.into(), value, error: None, extra: Vec::new() };
             progress.on_op(&op);
-            progress.state(0)
+            progress.status(0)
         };
         for (f, outcome, active) in [("kill", "killed", "kill"), ("start", "started", "none")] {
             record(f, Value::keyword("all"));

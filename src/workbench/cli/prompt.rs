@@ -74,22 +74,15 @@ impl Prompt {
     pub(super) fn ask(&mut self, moment: &TestSnapshot, input: &mut dyn BufRead, out: &mut dyn Write) -> Resume {
         self.has_stopped = true;
         if !self.is_interactive {
-            writeln!(out, "at {}", format_duration(moment.at)).ok();
-            self.show_nodes(moment, out);
-            show_messages(moment, out);
+            self.show_snapshot(moment, out);
             return Resume::End;
         }
 
         self.flush_recent_messages(out);
         loop {
-            write!(out, "{}> ", format_duration(moment.at)).ok();
-            out.flush().ok();
-            let mut line = Vec::new();
-            if let Ok(0) | Err(_) = input.read_until(b'\n', &mut line) {
-                writeln!(out).ok();
-                return Resume::End;
-            }
-            if let Some(resume) = self.command(String::from_utf8_lossy(&line).trim(), moment, out) {
+            let Some(line) = prompt_for_line(moment, input, out) else { return Resume::End };
+            let resume = self.execute(line.trim(), moment, out);
+            if let Some(resume) = resume {
                 return resume;
             }
         }
@@ -107,7 +100,7 @@ impl Prompt {
     }
 
     /// Executes one command. Returns how to resume the test, or `None` to prompt again.
-    fn command(&mut self, line: &str, moment: &TestSnapshot, out: &mut dyn Write) -> Option<Resume> {
+    fn execute(&mut self, line: &str, moment: &TestSnapshot, out: &mut dyn Write) -> Option<Resume> {
         let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
         match (word, rest.trim()) {
             ("", _) => {}
@@ -133,22 +126,29 @@ impl Prompt {
 
     /// Adds a fault or a request to the scenario, and returns its step. Prints an error if `line` is neither.
     fn add_action(&mut self, line: &str, moment: &TestSnapshot, out: &mut dyn Write) -> Option<ScenarioStep> {
-        match ScenarioAction::parse(line, &self.nodes) {
-            Ok(action) if action.is_operation() => {
-                print_error(out, "only a plan can have operations; use `send` to send a request now");
-                None
-            }
-            Ok(action) => {
-                let step = ScenarioStep::new(moment.at, line.to_owned(), action);
-                self.scenario.add(step.clone());
-                Some(step)
-            }
+        let action = match ScenarioAction::parse(line, &self.nodes) {
+            Ok(action) => action,
             Err(error) => {
                 print_error(out, error);
                 writeln!(out, "Type \"help\" for a list of commands.").ok();
-                None
+                return None;
             }
+        };
+        if action.is_operation() {
+            print_error(out, "only a plan can have operations; use `send` to send a request now");
+            return None;
         }
+
+        let step = ScenarioStep::new(moment.at, line.to_owned(), action);
+        self.scenario.add(step.clone());
+        Some(step)
+    }
+
+    /// Prints the time, the nodes and the messages in flight.
+    fn show_snapshot(&self, moment: &TestSnapshot, out: &mut dyn Write) {
+        writeln!(out, "at {}", format_duration(moment.at)).ok();
+        self.show_nodes(moment, out);
+        show_messages(moment, out);
     }
 
     /// Prints the full state of one node.
@@ -171,6 +171,22 @@ impl Prompt {
 
 fn print_error(out: &mut dyn Write, error: impl std::fmt::Display) {
     writeln!(out, "{}", wrap_message(Screen::Redirected, &error.to_string())).ok();
+}
+
+/// Prints the prompt and reads a line. Returns `None` if the input has ended or cannot be read.
+fn prompt_for_line(moment: &TestSnapshot, input: &mut dyn BufRead, out: &mut dyn Write) -> Option<String> {
+    write!(out, "{}> ", format_duration(moment.at)).ok();
+    out.flush().ok();
+
+    let mut line = Vec::new();
+    match input.read_until(b'\n', &mut line) {
+        Ok(0) | Err(_) => {
+            // The user has typed no newline to end the prompt's line.
+            writeln!(out).ok();
+            None
+        }
+        Ok(_) => Some(String::from_utf8_lossy(&line).into_owned()),
+    }
 }
 
 /// Lists the first messages in flight, each with the time until it arrives.

@@ -3,7 +3,7 @@
 mod results;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::{io, iter};
 
 use clap::Args;
@@ -17,7 +17,7 @@ use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::config::options::{Command, Group, Overrides};
 use gossip_gloomers_simulator::judge::{Failure, FailureKind, KnownKinds, failures_by_kind};
-use gossip_gloomers_simulator::regression::{RegressionResult, RegressionTest, RunVerdict, read_all};
+use gossip_gloomers_simulator::regression::{NamedTest, RegressionResult, RegressionTest, RunVerdict, read_all};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{TestConfig, virtual_time_obstacle};
 
@@ -30,7 +30,7 @@ use super::{Output, print_tested, reject};
 use crate::exit_status::BROKEN;
 use crate::report::{cause, store};
 use crate::time_limit::time_limit;
-use results::TestLine;
+use results::{RegressionOutcome, TestLine};
 
 const AFTER_HELP: &str = "A failed test in virtual time saves its regression test as regression.toml. The file has \
     the workload, the options and the plan, and says with how many seeds to run it.\n\n\
@@ -78,13 +78,14 @@ fn read(arguments: &RegressArguments) -> Result<RegressOptions, Rejection> {
     let mut reader = OptionReader::for_file(&arguments.config);
     let base = TestConfig { arguments: arguments.arguments.clone(), virtual_time: true, ..TestConfig::default() };
     let mut given = reader.table(&arguments.table, base);
-    let jobs = reader.count("jobs", arguments.jobs.as_ref(), u16::MAX);
+    let given_jobs = reader.count("jobs", arguments.jobs.as_ref(), u16::MAX);
     let known = arguments.known.read(&mut reader);
     let check_timeout = reader.check_timeout(&arguments.check_timeout);
     reader.check()?;
 
+    // The choice of the clock depends on the other options, so it comes after they have been read.
     given.test.virtual_time = !is_real_time(&given, given.test.has_programs());
-    let jobs = match jobs {
+    let jobs = match given_jobs {
         Some(jobs) => usize::from(jobs),
         None if given.test.virtual_time => default_threads(),
         None => default_jobs(),
@@ -107,16 +108,22 @@ fn read_tests(
         }
 
         for saved in saved_tests {
-            let mut test = saved.bind(&given.test).map_err(Rejection::error)?;
-            if given.has("seed") {
-                test.config.seed = given.test.seed;
-            }
-            reader.add_errors(node_errors(&test.config, test.config.durable));
-            reader.check()?;
+            let test = apply_options(&saved, given, reader)?;
             tests.push((saved.name, test));
         }
     }
     Ok(tests)
+}
+
+/// Applies the `given` programs and seed to a saved test, and checks that its nodes can run.
+fn apply_options(saved: &NamedTest, given: &Overrides, reader: &mut OptionReader) -> Result<RegressionTest, Rejection> {
+    let mut test = saved.bind(&given.test).map_err(Rejection::error)?;
+    if given.has("seed") {
+        test.config.seed = given.test.seed;
+    }
+    reader.add_errors(node_errors(&test.config, test.config.durable));
+    reader.check()?;
+    Ok(test)
 }
 
 /// Runs the tests, prints a line for each, and returns the exit status.
@@ -133,7 +140,7 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
     }
 
     let handlers = SignalHandlers::new()?;
-    let _caught = handlers.catch();
+    let _signal_guard = handlers.catch();
     if config.virtual_time {
         // The tracer relies on every thread blocking SIGCHLD.
         block_sigchld();
@@ -141,15 +148,28 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
 
     let tested = if config.has_programs() { config.describe_nodes() } else { "the built-in nodes".to_owned() };
     print_tested(&one_line(&tested), output.writer)?;
+    let lines = run_all(&options, &arguments.common, output)?;
+    results::finish(&lines, &arguments.files, output)
+}
+
+/// Runs the tests in turn, and prints the line of each as soon as its result is known.
+fn run_all<'a>(
+    options: &'a RegressOptions,
+    common: &CommonArguments,
+    output: &mut Output<'_>,
+) -> io::Result<Vec<TestLine<'a>>> {
     let mut lines = Vec::new();
     for (name, test) in &options.tests {
-        let (result, known) = run(test, &options);
-        let replay = result.as_ref().and_then(|result| prepare_replay(test, result, &arguments.common, output));
-        let line = TestLine::new(name, test, result.as_ref(), replay, known);
+        let outcome = run(test, options);
+        let replay_command = match &outcome.result {
+            Some(result) => prepare_replay(test, result, common, output),
+            None => None,
+        };
+        let line = TestLine::new(name, test, outcome, replay_command);
         line.print(output)?;
         lines.push(line);
     }
-    results::finish(&lines, &arguments.files, output)
+    Ok(lines)
 }
 
 /// Returns the reason why a test's programs cannot run on this machine, if there is one.
@@ -166,12 +186,11 @@ fn why_unrunnable(config: &TestConfig) -> Option<String> {
     None
 }
 
-/// Runs a test until its result is known. The result is `None` after Ctrl-C. Also returns the `--known` kinds that
-/// occurred.
-fn run(test: &RegressionTest, options: &RegressOptions) -> (Option<RegressionResult<()>>, BTreeSet<FailureKind>) {
+/// Runs a test until its result is decided or Ctrl-C is pressed.
+fn run(test: &RegressionTest, options: &RegressOptions) -> RegressionOutcome {
     let _activity = Activity::begin("running a regression test");
 
-    // `decide` stops consuming this iterator once the result is known. Further runs may have finished in parallel, but
+    // `decide` stops consuming this iterator once it has a result. Further runs may have finished in parallel, but
     // their known failures are not collected, so `known` does not depend on `--jobs`.
     let mut known = BTreeSet::new();
     let verdicts = run_lazily(test, options).map(|repetition| {
@@ -179,7 +198,7 @@ fn run(test: &RegressionTest, options: &RegressOptions) -> (Option<RegressionRes
         (repetition.verdict, ())
     });
     let result = test.decide(verdicts);
-    (result, known)
+    RegressionOutcome { result, known }
 }
 
 /// Performs the runs of a test in parallel batches. A batch starts only when its first result is needed.
@@ -202,13 +221,14 @@ struct JudgedRepetition {
 /// Performs one of the runs of a test. Returns `None` after Ctrl-C.
 fn run_once(test: &RegressionTest, config: &TestConfig, options: &RegressOptions) -> Option<JudgedRepetition> {
     let budget = || options.check_timeout.map_or(SearchBudget::Steps, time_limit);
-    let is_new = |kind: &FailureKind, failure: &Failure| !options.known.contains(kind, &failure.aliases);
+    let is_known = |kind: &FailureKind, failure: &Failure| options.known.contains(kind, &failure.aliases);
+    let ends_run = |kind: &FailureKind, failure: &Failure| !is_known(kind, failure);
     let JudgedRun { outcome, judgement } =
-        run_and_judge_within(config, None, budget, &is_new, &interrupts::is_raised).ok()?;
+        run_and_judge_within(config, None, budget, &ends_run, &interrupts::is_raised).ok()?;
 
     let verdict = RunVerdict::of(config, &outcome, &judgement, &test.needs, &options.known);
     let failures = failures_by_kind(&outcome, &judgement);
-    let known = failures.into_iter().filter(|(kind, failure)| !is_new(kind, failure)).map(|(kind, _)| kind).collect();
+    let known = failures.into_iter().filter(|(kind, failure)| is_known(kind, failure)).map(|(kind, _)| kind).collect();
     Some(JudgedRepetition { verdict, known })
 }
 
@@ -225,15 +245,18 @@ fn prepare_replay(
     }
 
     let config = test.run(result.seed);
-    let scenario_file = if config.scenario.is_empty() {
-        None
-    } else {
-        let steps = config.scenario.to_toml();
-        if let Err(error) = store::share(output.store, cause::PLAN, &steps) {
-            warn(error);
-        }
-        Some(store::shared_path(output.store, cause::PLAN, &steps))
-    };
+    let scenario_file = share_scenario(&config, output.store);
     let command = config.command(scenario_file.as_deref()).with_store(common.store().as_deref());
     Some(command.to_string())
+}
+
+/// Writes a test's scenario to the store, and returns its path, or `None` if the scenario is empty. A failed write
+/// causes only a warning.
+fn share_scenario(config: &TestConfig, store_root: &Path) -> Option<PathBuf> {
+    if config.scenario.is_empty() {
+        return None;
+    }
+    let steps = config.scenario.to_toml();
+    store::share(store_root, cause::PLAN, &steps).unwrap_or_else(warn);
+    Some(store::shared_path(store_root, cause::PLAN, &steps))
 }

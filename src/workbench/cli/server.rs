@@ -7,7 +7,7 @@
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::process::ExitStatusExt as _;
-use std::process::{Command, ExitCode, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
 use std::thread;
 
 use clap::Args;
@@ -66,7 +66,11 @@ pub(super) fn run(arguments: &ServerArguments) -> ExitCode {
              --allow-exit",
         );
     }
+    exit_code(status)
+}
 
+/// Returns the code that a shell reports for a process that has ended with `status`.
+fn exit_code(status: ExitStatus) -> ExitCode {
     let code = status.code().or(status.signal().map(|signal| SIGNAL_EXIT_BASE + signal));
     code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from)
 }
@@ -78,15 +82,9 @@ fn serve(arguments: &ServerArguments) -> io::Result<ExitStatus> {
     let Init { src, body: init } = serde_json::from_str(&line)?;
 
     let mut server = shell(&arguments.server, arguments, &init).spawn()?;
-    for check in 1_u32.. {
-        if let Some(status) = server.try_wait()? {
-            return Ok(status);
-        }
-        let Some(reason) = why_not_ready(arguments, &init)? else { break };
-        if check.is_multiple_of(CHECKS_PER_LOG_LINE) {
-            log(&format!("the server is not ready yet: {reason}"));
-        }
-        thread::sleep(POLL_INTERVAL);
+    let startup = wait_until_ready(&mut server, arguments, &init)?;
+    if let ServerStartup::Exited(status) = startup {
+        return Ok(status);
     }
 
     let reply = json!({"src": init.node_id, "dest": src, "body": {"type": "init_ok", "in_reply_to": init.msg_id}});
@@ -94,22 +92,46 @@ fn serve(arguments: &ServerArguments) -> io::Result<ExitStatus> {
     server.wait()
 }
 
+/// The way in which the wait for a starting server has ended.
+enum ServerStartup {
+    Ready,
+    Exited(ExitStatus),
+}
+
+/// Polls the server until it is ready or exits, and periodically logs why it is not ready.
+fn wait_until_ready(server: &mut Child, arguments: &ServerArguments, init: &InitBody) -> io::Result<ServerStartup> {
+    for check in 1_u32.. {
+        if let Some(status) = server.try_wait()? {
+            return Ok(ServerStartup::Exited(status));
+        }
+        let Some(reason) = why_not_ready(arguments, init)? else { break };
+        if check.is_multiple_of(CHECKS_PER_LOG_LINE) {
+            log(&format!("the server is not ready yet: {reason}"));
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+    Ok(ServerStartup::Ready)
+}
+
 /// Checks once whether the server is ready. Returns the reason if it is not.
 fn why_not_ready(arguments: &ServerArguments, init: &InitBody) -> io::Result<Option<String>> {
     // `--ready` is either a port or a shell command.
-    let Ok(port) = arguments.ready.parse::<u16>() else {
-        let status = shell(&arguments.ready, arguments, init).status()?;
-        return Ok(if status.success() { None } else { Some(format!("the command of --ready failed ({status})")) });
-    };
+    if let Ok(port) = arguments.ready.parse::<u16>() {
+        return Ok(why_unreachable(&init.node_id, port));
+    }
+    let status = shell(&arguments.ready, arguments, init).status()?;
+    Ok(if status.success() { None } else { Some(format!("the command of --ready failed ({status})")) })
+}
 
-    let node = &*init.node_id;
-    let Err(error) = TcpStream::connect((node, port)) else { return Ok(None) };
+/// Tries to connect to a port of this node by the node's name, as a client would. Returns the reason if that fails.
+fn why_unreachable(node: &str, port: u16) -> Option<String> {
+    let Err(error) = TcpStream::connect((node, port)) else { return None };
     let reason = if TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok() {
         format!("it listens on 127.0.0.1:{port}, which clients cannot reach; make it listen on $NODE or 0.0.0.0")
     } else {
         format!("cannot connect to {node}:{port}: {error}")
     };
-    Ok(Some(reason))
+    Some(reason)
 }
 
 /// Returns the process for one of the user's commands. It runs in the node's folder, and all its output is logged.

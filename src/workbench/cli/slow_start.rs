@@ -35,7 +35,14 @@ pub(super) fn note(program: &Path, search_path: &OsStr, timing: Timing, threshol
         return None;
     }
 
-    let remedy = match shim {
+    let remedy = remedy(shim.as_deref());
+    let [start, total] = [start, total].map(|time| time.as_secs_f64());
+    Some(format!("Starting the nodes took {start:.1} s of the {total:.1} s that they ran. {remedy}"))
+}
+
+/// Suggests how to make the nodes start faster. `shim` is their interpreter, if that is a shim.
+fn remedy(shim: Option<&Path>) -> String {
+    match shim {
         Some(shim) => format!(
             "Their interpreter, {}, is a version manager's shim, which starts slowly. Put the real interpreter's \
              folder first in PATH; with pyenv, that is PATH=\"$(pyenv prefix)/bin:$PATH\".",
@@ -44,24 +51,29 @@ pub(super) fn note(program: &Path, search_path: &OsStr, timing: Timing, threshol
         None => "If they start through a wrapper, such as `go run` or a version manager's shim, \
                  run the program directly. Otherwise, use fewer nodes, or fewer and longer tests."
             .to_owned(),
-    };
-    let [start, total] = [start, total].map(|time| time.as_secs_f64());
-    Some(format!("Starting the nodes took {start:.1} s of the {total:.1} s that they ran. {remedy}"))
+    }
 }
 
 /// Returns the interpreter that a script's `#!` line leads to, if it is a shim. pyenv, rbenv, asdf and mise all keep
 /// theirs in a folder named `shims`.
 fn shim(program: &Path, search_path: &OsStr) -> Option<PathBuf> {
-    let header = read_header(program).ok()?;
-    let line = String::from_utf8_lossy(header.strip_prefix(b"#!")?);
-    let mut words = line.lines().next()?.split_whitespace();
-    let mut interpreter = PathBuf::from(words.next()?);
-    if interpreter.ends_with("env") {
-        // The interpreter follows the options and the assignments of `env`.
-        let name = words.find(|word| !word.starts_with('-') && !word.contains('='))?;
-        interpreter = std::env::split_paths(search_path).map(|folder| folder.join(name)).find(|file| file.is_file())?;
+    let is_shim = |file: &PathBuf| file.parent().is_some_and(|folder| folder.ends_with("shims"));
+    interpreter(program, search_path).filter(is_shim)
+}
+
+/// Returns the interpreter in a script's `#!` line. A name after `env` is looked up in `search_path`.
+fn interpreter(script: &Path, search_path: &OsStr) -> Option<PathBuf> {
+    let header = read_header(script).ok()?;
+    let text = String::from_utf8_lossy(header.strip_prefix(b"#!")?);
+    let mut words = text.lines().next()?.split_whitespace();
+    let command = PathBuf::from(words.next()?);
+    if !command.ends_with("env") {
+        return Some(command);
     }
-    if interpreter.parent()?.ends_with("shims") { Some(interpreter) } else { None }
+
+    // The interpreter follows the options and the assignments of `env`.
+    let name = words.find(|word| !word.starts_with('-') && !word.contains('='))?;
+    std::env::split_paths(search_path).map(|folder| folder.join(name)).find(|file| file.is_file())
 }
 
 #[cfg(test)]

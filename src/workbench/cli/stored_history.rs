@@ -61,7 +61,8 @@ pub(super) fn history_file(path: PathBuf) -> PathBuf {
 
 /// Reads a history and checks that its operations belong to the workload.
 pub(super) fn history(file: &Path, workload: WorkloadKind) -> Result<History, HistoryError> {
-    let history = unprepared(open(file)?)?;
+    let text = open(file)?;
+    let history = unprepared(text)?;
     // A minimal test may need no operation at all.
     if history.client_ops().next().is_none() { Ok(history) } else { prepared(history, workload) }
 }

@@ -68,6 +68,18 @@ pub(super) fn messages(run: &Path) -> Result<(RunInfo, Journal), RunError> {
 
 /// Returns the test that repeats the run in `folder`.
 pub(super) fn test(folder: &Path) -> Result<TestConfig, RunError> {
+    let config = stored_config(folder)?;
+    let is_replayable = config.virtual_time && config.has_programs();
+    if !is_replayable {
+        return Err(RunError::NotReplayable);
+    }
+    // The programs may have been moved or deleted since the run.
+    config.resolved().map_err(|error| RunError::UnusableTest(error.to_string()))?;
+    Ok(config)
+}
+
+/// Reads and parses the arguments that the run in `folder` has stored.
+fn stored_config(folder: &Path) -> Result<TestConfig, RunError> {
     let arguments = stored_test::arguments(folder).map_err(|error| {
         if error.kind() == io::ErrorKind::NotFound {
             RunError::NotReplayable
@@ -76,14 +88,11 @@ pub(super) fn test(folder: &Path) -> Result<TestConfig, RunError> {
         }
     })?;
 
-    let config = match TestOptions::parse(arguments.into_iter().map(OsString::from)) {
-        Ok(options) if options.config.virtual_time && options.config.has_programs() => options.config,
-        Err(Rejection::Errors(errors)) => return Err(RunError::UnusableTest(errors.join("; "))),
-        Ok(_) | Err(Rejection::Help(_) | Rejection::NoCommand(_)) => return Err(RunError::NotReplayable),
-    };
-    // The programs may have been moved or deleted since the run.
-    config.resolved().map_err(|error| RunError::UnusableTest(error.to_string()))?;
-    Ok(config)
+    match TestOptions::parse(arguments.into_iter().map(OsString::from)) {
+        Ok(options) => Ok(options.config),
+        Err(Rejection::Errors(errors)) => Err(RunError::UnusableTest(errors.join("; "))),
+        Err(Rejection::Help(_) | Rejection::NoCommand(_)) => Err(RunError::NotReplayable),
+    }
 }
 
 /// Returns the results of the run in `folder`, or null if they cannot be read.

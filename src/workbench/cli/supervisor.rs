@@ -82,17 +82,22 @@ pub(super) fn start() -> Result<(), InvalidSetting> {
     let grace = GRACE_PERIOD.read()?;
     let delay = PROGRESS_DELAY.read()?;
 
-    let (ready_sender, ready_receiver) = mpsc::channel();
-    let spawned = thread::Builder::new().spawn(move || {
-        // The tracer needs SIGCHLD to be blocked in every thread, so `start` waits until this thread has blocked it.
-        block_sigchld();
-        ready_sender.send(()).ok();
-        supervise(grace, delay);
-    });
-    if spawned.is_ok() && ready_receiver.recv().is_ok() {
+    let spawned = spawn_supervisor(grace, delay);
+    if spawned.is_ok() {
         interrupts::supervise().ok();
     }
     Ok(())
+}
+
+/// Starts the supervisor thread, and waits until it has blocked SIGCHLD, as the tracer requires of every thread.
+fn spawn_supervisor(grace: Duration, progress_delay: Duration) -> io::Result<()> {
+    let (ready_sender, ready_receiver) = mpsc::channel();
+    thread::Builder::new().spawn(move || {
+        block_sigchld();
+        ready_sender.send(()).ok();
+        supervise(grace, progress_delay);
+    })?;
+    ready_receiver.recv().map_err(io::Error::other)
 }
 
 /// Waits for a signal, and then ends the process. A phase that has caught the signal gets time for its report.
@@ -164,13 +169,9 @@ fn wait_while_unsaved(name: &str, is_unsaved: impl Fn() -> bool) {
 fn exit() -> ! {
     shutdown::remove_marked();
 
-    // The test holds this lock while it prints its report. Printing blocks forever if nobody reads stdout, so the lock
-    // is tried only twice.
-    let report = UNPRINTED_REPORT.try_lock().or_else(|_| {
-        thread::sleep(POLL_INTERVAL);
-        UNPRINTED_REPORT.try_lock()
-    });
-    if let Ok(report) = &report {
+    // The lock is kept until the exit, so that the test cannot print the report as well.
+    let report = try_lock_report();
+    if let Some(report) = &report {
         write_without_blocking(&io::stdout(), &String::from_utf8_lossy(report));
     }
 
@@ -182,6 +183,16 @@ fn exit() -> ! {
         )),
     }
     signal_hook::low_level::exit(INTERRUPTED.into())
+}
+
+/// Locks the unprinted report, and gives up after a second try. The test holds this lock while it prints its report,
+/// which blocks forever if nobody reads stdout.
+fn try_lock_report() -> Option<MutexGuard<'static, Vec<u8>>> {
+    if let Ok(report) = UNPRINTED_REPORT.try_lock() {
+        return Some(report);
+    }
+    thread::sleep(POLL_INTERVAL);
+    UNPRINTED_REPORT.try_lock().ok()
 }
 
 /// Prints a line to stderr, unless its reader has stalled. Another thread may be holding the lock on stderr.

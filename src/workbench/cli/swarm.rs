@@ -1,14 +1,15 @@
 //! `gloomers swarm`: runs many tests, each generated from a seed.
 
 mod corpus;
+mod export;
 mod merge;
 mod progress;
 mod slow;
 
-use std::fs;
+use std::fmt::Display;
 use std::io;
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Arg, Args, Subcommand};
 use gossip_gloomers_checker::words::counted;
@@ -31,9 +32,8 @@ use super::options::{
 };
 use super::output::warn;
 use super::{LABEL_WIDTH, Output, reject};
-use crate::exit_status::{BROKEN, INTERRUPTED, status_of};
+use crate::exit_status::{BROKEN, INTERRUPTED};
 use crate::report::challenges::Challenge;
-use crate::report::{junit, markdown, store};
 use crate::swarm::{
     DEFAULT_SEEDS, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmGenerator, SwarmPhase, SwarmReport,
     print_command_on_panic,
@@ -44,6 +44,9 @@ const REAL_TIME_SEEDS: u64 = 50;
 
 /// The time beyond a budget in which the last tests can end and a failure can be shrunk in real time.
 const REAL_TIME_SHRINKING: Duration = Duration::from_secs(180);
+
+/// The options that steer the generator of tests. As overrides of each generated test, they would undo its choices.
+const GENERATOR_OPTIONS: [&str; 6] = ["virtual-time", "real", "workload", "seed", "nemesis", "durable"];
 
 const AFTER_HELP: &str = "Each seed determines the cluster size, the request rate, the network, the faults and the \
     jitter. Each test runs as `gloomers test --strict --excuse-faults --check-progress`: the history must be valid, \
@@ -218,20 +221,15 @@ impl SwarmTestOptions {
             return Err(Rejection::error("Missing required argument: --workload NAME"));
         }
 
-        let node_count = arguments.node_count.clone().or_else(|| challenge?.value("node-count").map(str::to_owned));
-        let nodes = reader.value("node-count", node_count.as_ref(), read_nodes);
+        let challenge_node_count = challenge.and_then(|it| it.value("node-count")).map(str::to_owned);
+        let node_count = arguments.node_count.as_ref().or(challenge_node_count.as_ref());
+        let nodes = reader.value("node-count", node_count, read_nodes);
 
-        let defaults = TestConfig {
-            workload: WorkloadKind::Custom,
-            // A scenario must fit the smallest cluster.
-            nodes: TestConfig::numbered_nodes(nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start())),
-            seed: 1,
-            arguments: node_arguments,
-            virtual_time: true,
-            ..TestConfig::default()
-        };
-        let mut overrides = reader.table(&table, defaults);
-        reader.add_errors(remove_fixed_switches(&mut overrides, challenge));
+        let mut overrides = reader.table(&table, default_test(nodes.as_ref(), node_arguments));
+        reader.add_errors(fixed_switch_errors(&overrides, challenge));
+        for (name, _) in fixed_switches(challenge) {
+            overrides.remove(name);
+        }
         Ok(Self { challenge, nodes, overrides })
     }
 
@@ -255,12 +253,10 @@ impl SwarmTestOptions {
         let Self { challenge, nodes, mut overrides } = self;
         let given = overrides.test.clone();
         let durable = if overrides.has("durable") { given.durable } else { is_durable_by_default(&given) };
-        let names_faults = overrides.has("nemesis") || challenge.is_some();
-        let faults = if names_faults { Some(given.nemesis) } else { None };
+        let has_chosen_faults = overrides.has("nemesis") || challenge.is_some();
+        let faults = if has_chosen_faults { Some(given.nemesis) } else { None };
 
-        // Overrides are applied to each generated test. These options steer the generator instead, and would undo its
-        // choices if they were applied again.
-        for name in ["virtual-time", "real", "workload", "seed", "nemesis", "durable"] {
+        for name in GENERATOR_OPTIONS {
             overrides.remove(name);
         }
         Swarm {
@@ -276,6 +272,20 @@ impl SwarmTestOptions {
     }
 }
 
+/// Returns the test to which the given options are applied.
+fn default_test(node_counts: Option<&RangeInclusive<usize>>, node_arguments: Vec<String>) -> TestConfig {
+    // A scenario must fit the smallest cluster.
+    let min_nodes = node_counts.map_or(MIN_NODES, |counts| *counts.start());
+    TestConfig {
+        workload: WorkloadKind::Custom,
+        nodes: TestConfig::numbered_nodes(min_nodes),
+        seed: 1,
+        arguments: node_arguments,
+        virtual_time: true,
+        ..TestConfig::default()
+    }
+}
+
 /// Returns whether the nodes get disks without `--durable`.
 fn is_durable_by_default(given: &TestConfig) -> bool {
     // With a client program, the judge cannot tell which operations a killed node was allowed to lose.
@@ -283,9 +293,18 @@ fn is_durable_by_default(given: &TestConfig) -> bool {
     given.subject == NodeSource::Builtin && (given.has_disk_faults() || must_lose_nothing)
 }
 
-/// Validates the arguments, and reads the corpus. The single values are checked first, then the nodes, and then the
-/// generated tests, because each stage relies on the one before.
+/// Validates the arguments, and reads the corpus.
 fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
+    let mut plan = validate(arguments)?;
+    if let Some(path) = &plan.corpus {
+        corpus::read(path, &mut plan.swarm).map_err(Rejection::error)?;
+    }
+    Ok(plan)
+}
+
+/// Converts the arguments to a plan. The single values are checked first, then the nodes, and then the generated tests,
+/// because each stage relies on the one before.
+fn validate(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
     let SwarmArguments { selection, common, report, .. } = arguments;
     let mut reader = OptionReader::for_file(&arguments.config);
     let tests = SwarmTestOptions::read(arguments, &mut reader)?;
@@ -311,28 +330,25 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
     reader.check()?;
 
     let corpus = selection.corpus.clone();
-    if let Some(path) = &corpus {
-        corpus::read(path, &mut swarm).map_err(Rejection::error)?;
-    }
     Ok(SwarmPlan { swarm, ends: seeds.ends, quiet: common.quiet, corpus, report: report.clone() })
 }
 
-/// Removes from `overrides` the switches whose value is fixed in a swarm, such as `--strict`. Returns an error message
-/// for each one that the user has set to the opposite value.
-fn remove_fixed_switches(overrides: &mut Overrides, challenge: Option<&Challenge>) -> Vec<String> {
-    let mut errors = Vec::new();
-    for option in options::all() {
-        let name = option.name;
-        let Some(is_on) = option.fixed_in_swarm else { continue };
-        // With `--challenge`, the challenge's rules apply by default, and the user may turn `--strict` on or off.
-        if name == "strict" && challenge.is_some() {
-            continue;
-        }
+/// Returns the name and the value of each switch that is fixed in a swarm, such as `--strict`.
+fn fixed_switches(challenge: Option<&Challenge>) -> impl Iterator<Item = (&'static str, bool)> {
+    // With `--challenge`, the challenge's rules apply by default, and the user may turn `--strict` on or off.
+    let is_left_to_user = move |name: &str| name == "strict" && challenge.is_some();
+    options::all()
+        .filter(move |option| !is_left_to_user(option.name))
+        .filter_map(|option| option.fixed_in_swarm.map(|is_on| (option.name, is_on)))
+}
 
+/// Returns an error message for each fixed switch that the user has set to the opposite value.
+fn fixed_switch_errors(overrides: &Overrides, challenge: Option<&Challenge>) -> Vec<String> {
+    let mut errors = Vec::new();
+    for (name, is_on) in fixed_switches(challenge) {
         if overrides.text(name).is_some_and(|text| text != is_on.to_string()) {
             errors.push(format!("--{name} is always {} in a swarm", if is_on { "on" } else { "off" }));
         }
-        overrides.remove(name);
     }
     errors
 }
@@ -372,32 +388,38 @@ pub(super) fn swarm(arguments: &SwarmArguments, output: &mut Output<'_>) -> io::
 /// Returns the exit status.
 fn prepare_and_run(plan: &mut SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
     let at_start = SwarmReport::at_start(&plan.swarm);
-    if !replace_old_report(&at_start, &plan.report, output)? {
-        return Ok(BROKEN);
+    let write_error = export::replace_old_report(&at_start, &plan.report)?;
+    if let Some(message) = write_error {
+        return give_up(message, output);
     }
 
     // All seeds have the same programs.
     let any_test = plan.swarm.config(0);
     if let Err(error) = any_test.resolved() {
-        output.print(error)?;
-        return Ok(BROKEN);
+        return give_up(error, output);
     }
 
     // Ctrl-C is caught before the first node starts, so that from then on an interrupted swarm prints its report.
     let handlers = SignalHandlers::new()?;
-    let _caught = handlers.catch();
-    if !any_test.has_programs() {
-        // Built-in nodes need no trial start, but a panic in one should name its test.
-        print_command_on_panic();
-    } else if let Err(error) = try_program(&plan.swarm, &handlers) {
-        output.print(error)?;
-        return Ok(BROKEN);
+    let _signal_guard = handlers.catch();
+    if let Err(error) = prepare_nodes(&plan.swarm, &any_test, &handlers) {
+        return give_up(error, output);
     }
 
-    let activity = Activity::begin("measuring how long a failover takes");
-    plan.swarm.failover = plan.swarm.measure_failover(&interrupts::is_raised);
-    drop(activity);
+    record_failover(&mut plan.swarm);
     run(plan, at_start.build, output)
+}
+
+/// Prints why the swarm cannot run, and returns the exit status.
+fn give_up(reason: impl Display, output: &mut Output<'_>) -> io::Result<u8> {
+    output.print(reason)?;
+    Ok(BROKEN)
+}
+
+/// Measures how long a failover takes, and stores the result in the swarm.
+fn record_failover(swarm: &mut Swarm) {
+    let _activity = Activity::begin("measuring how long a failover takes");
+    swarm.failover = swarm.measure_failover(&interrupts::is_raised);
 }
 
 /// Prints the notes on the clock, and on options that have no effect.
@@ -411,15 +433,6 @@ fn warn_about_options(swarm: &Swarm) {
     }
 }
 
-/// Replaces the JSON report of an earlier swarm, which `swarm merge` would take for this one's. Returns false after
-/// printing an error.
-fn replace_old_report(at_start: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<bool> {
-    let Some(path) = &files.json.json_file else { return Ok(true) };
-    // A pipe or a device keeps no report.
-    let is_stream = path.exists() && !path.is_file() && !path.is_dir();
-    if is_stream { Ok(true) } else { write_json(at_start, path, output) }
-}
-
 /// The reason why the program under test cannot be started.
 #[derive(Debug, thiserror::Error)]
 enum StartError {
@@ -429,16 +442,27 @@ enum StartError {
     Spawn { program: String, source: io::Error },
 }
 
-/// Starts the program once up front, because a program that cannot start would fail every test.
-fn try_program(swarm: &Swarm, handlers: &SignalHandlers) -> Result<(), StartError> {
+/// Prepares this process for the kind of node that `any_test` of the swarm has, and makes sure that programs can start.
+fn prepare_nodes(swarm: &Swarm, any_test: &TestConfig, handlers: &SignalHandlers) -> Result<(), StartError> {
+    if !any_test.has_programs() {
+        // Built-in nodes need no trial start, but a panic in one should name its test.
+        print_command_on_panic();
+        return Ok(());
+    }
     if !swarm.is_real {
         // The tracer relies on every thread blocking SIGCHLD.
         block_sigchld();
     }
-    let config = swarm.config(swarm.seeds.first);
-    let mut cluster = config.cluster(&HostResources { interrupts: Some(handlers), ..HostResources::default() })?;
-    // The first host is a node, and the last one is a client if the test has a client program.
-    for host in [0, config.hosts().len() - 1] {
+    try_programs(&swarm.config(swarm.seeds.first), handlers)
+}
+
+/// Starts the programs once up front, because a program that cannot start would fail every test.
+fn try_programs(config: &TestConfig, handlers: &SignalHandlers) -> Result<(), StartError> {
+    let resources = HostResources { interrupts: Some(handlers), ..HostResources::default() };
+    let mut cluster = config.cluster(&resources)?;
+    // Every test has a node as its first host. The last host is a client if the test has a client program.
+    let last_host = config.hosts().len() - 1;
+    for host in [0, last_host] {
         cluster.start(host).map_err(|source| StartError::Spawn { program: config.describe_nodes(), source })?;
     }
     Ok(())
@@ -446,20 +470,24 @@ fn try_program(swarm: &Swarm, handlers: &SignalHandlers) -> Result<(), StartErro
 
 /// Returns whether a phase must start no more tests, because of `--until-failure` or `--time-budget`.
 fn is_phase_over(plan: &SwarmPlan, phase: SwarmPhase, progress: &SwarmProgress) -> bool {
-    if phase == SwarmPhase::Tests && plan.ends.at_failure && progress.has_new_failures() {
+    let ends_at_failure = phase == SwarmPhase::Tests && plan.ends.at_failure;
+    if ends_at_failure && progress.has_new_failures() {
         return true;
     }
+    phase_deadline(plan, phase).is_some_and(|deadline| progress.elapsed() >= deadline)
+}
 
-    let Some(budget) = plan.ends.budget else { return false };
-    let deadline = match phase {
-        SwarmPhase::Tests => budget,
+/// Returns the time from the start of the swarm until `--time-budget` ends a phase, or `None` without a budget.
+fn phase_deadline(plan: &SwarmPlan, phase: SwarmPhase) -> Option<Duration> {
+    let budget = plan.ends.budget?;
+    match phase {
+        SwarmPhase::Tests => Some(budget),
         SwarmPhase::Shrinking => {
             // As the help says, shrinking may add half of the budget.
             let extended = budget * 3 / 2;
-            if plan.swarm.is_real { extended.saturating_add(REAL_TIME_SHRINKING) } else { extended }
+            Some(if plan.swarm.is_real { extended.saturating_add(REAL_TIME_SHRINKING) } else { extended })
         }
-    };
-    progress.elapsed() >= deadline
+    }
 }
 
 /// Runs the swarm, extends its corpus, delivers its report, and returns the exit status. `build` is the checksum that
@@ -471,72 +499,25 @@ fn run(plan: &SwarmPlan, build: Option<String>, output: &mut Output<'_>) -> io::
     let report = progress.during(|| swarm.run(&|event| progress.on_event(event), &should_stop, &interrupts::is_raised));
     let report = SwarmReport { build, ..report };
 
-    if let Some(path) = &plan.corpus
-        && let Err(error) = corpus::add(path, swarm, &report)
-    {
-        warn(format_args!("Cannot write {}: {error}", path.display()));
+    if let Some(path) = &plan.corpus {
+        corpus::add(path, swarm, &report).unwrap_or_else(|error| warn(export::cannot_write(path, &error)));
     }
 
-    let status = finish(&report, &plan.report, output)?;
+    let status = export::deliver(&report, &plan.report, output)?;
     writeln!(output.writer, "{:<LABEL_WIDTH$}{:.1} s", "took", progress.elapsed().as_secs_f64())?;
     if interrupts::is_raised() {
-        let seeds = match swarm.test_count() {
-            Some(total) => format!("{} of {}", report.tests, counted(total, "seed")),
-            None => counted(report.tests, "seed"),
-        };
-        writeln!(output.writer, "Interrupted after {seeds}.")?;
+        writeln!(output.writer, "Interrupted after {}.", describe_finished_seeds(swarm, &report))?;
         return Ok(INTERRUPTED);
     }
     Ok(status)
 }
 
-/// Writes a report as JSON, or else prints the error. Returns whether the report was written.
-fn write_json(report: &SwarmReport, path: &Path, output: &mut Output<'_>) -> io::Result<bool> {
-    if let Err(error) = fs::write(path, serde_json::to_vec_pretty(report)?) {
-        output.print(format_args!("Cannot write {}: {error}", path.display()))?;
-        return Ok(false);
+/// Says how many seeds have run, as in `40 of 1000 seeds`.
+fn describe_finished_seeds(swarm: &Swarm, report: &SwarmReport) -> String {
+    match swarm.test_count() {
+        Some(total) => format!("{} of {}", report.tests, counted(total, "seed")),
+        None => counted(report.tests, "seed"),
     }
-    Ok(true)
-}
-
-/// Appends a report as Markdown, or else prints the error. Returns whether the report was written.
-fn append_markdown(report: &SwarmReport, path: &Path, output: &mut Output<'_>) -> io::Result<bool> {
-    if let Err(error) = markdown::append(path, &report.to_markdown()) {
-        output.print(format_args!("Cannot write {}: {error}", path.display()))?;
-        return Ok(false);
-    }
-    Ok(true)
-}
-
-/// Prints a report, writes it to the requested files, and returns the exit status.
-fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<u8> {
-    // The report's commands refer to these files in the store.
-    for (name, text) in report.files() {
-        if let Err(error) = store::share(output.store, name, text) {
-            warn(error);
-        }
-    }
-    write!(output.writer, "{report}")?;
-
-    let are_all_written = export(report, files, output)?;
-    Ok(if are_all_written { status_of(report.verdict()) } else { BROKEN })
-}
-
-/// Tries to write each of the requested files, and prints any errors. Returns whether all files were written.
-fn export(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<bool> {
-    let json_ok = match &files.json.json_file {
-        Some(path) => write_json(report, path, output)?,
-        None => true,
-    };
-    let markdown_ok = match &files.markdown_file {
-        Some(path) => append_markdown(report, path, output)?,
-        None => true,
-    };
-    if let Some(error) = junit::write(&[report.to_suite()], files.junit.as_deref()) {
-        output.print(error)?;
-        return Ok(false);
-    }
-    Ok(json_ok && markdown_ok)
 }
 
 #[cfg(test)]

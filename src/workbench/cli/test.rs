@@ -13,7 +13,6 @@ use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::judge::Judgement;
 use gossip_gloomers_simulator::runner::NodeSource;
-use gossip_gloomers_simulator::runner::activity::Activity;
 
 use super::options::{self, TestArguments, TestOptions};
 use super::output::warn;
@@ -44,17 +43,24 @@ pub(super) fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Re
     let first_seed = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
     for number in 0..options.test_count {
         options.config.seed = first_seed.wrapping_add(number);
-        let run = run_test(&options, &interrupts, Audience::User, output)?;
-        let is_repeated = options.check_determinism && run.status != INTERRUPTED;
-        let status = match run.store {
-            Some(folder) if is_repeated => check_determinism(&options, &interrupts, &folder, run.status, output)?,
-            Some(_) | None => run.status,
-        };
+        let status = test_seed(&options, &interrupts, output)?;
         if status != VALID {
             return Ok(status);
         }
     }
     Ok(VALID)
+}
+
+/// Runs the test of one seed, and repeats it for `--check-determinism`. Returns the exit status.
+fn test_seed(options: &TestOptions, interrupts: &SignalHandlers, output: &mut Output<'_>) -> io::Result<u8> {
+    let TestRun { status, store, .. } = run_test(options, interrupts, Audience::User, output)?;
+    if options.check_determinism
+        && status != INTERRUPTED
+        && let Some(store) = store
+    {
+        return check_determinism(options, interrupts, &store, status, output);
+    }
+    Ok(status)
 }
 
 /// Takes one configured test through its phases: run, record, judge, diagnose and render.
@@ -80,23 +86,36 @@ fn run_test(
     };
 
     let test = phases::record(&options.config, outcome, &mut store);
-    let mut judgement = phases::judge(&test, &options.report);
+    let status = judge_and_report(&test, options, interrupts, audience, &mut store, output)?;
+    Ok(TestRun { status, store: Some(store), is_inexact: !test.outcome.extended.is_exact })
+}
+
+/// Judges and diagnoses a recorded test, prints and stores its report, and returns the exit status.
+fn judge_and_report(
+    test: &FinishedTest<'_>,
+    options: &TestOptions,
+    interrupts: &SignalHandlers,
+    audience: Audience,
+    store: &mut RunFolder,
+    output: &mut Output<'_>,
+) -> io::Result<u8> {
+    let mut judgement = phases::judge(test, &options.report);
     // While this guard lives, Ctrl-C leaves time to save the verdict.
     let _signal_guard = supervisor::protect_results(interrupts);
-    print_verdict(&test, &judgement, options, output)?;
+    print_verdict(test, &judgement, options, output)?;
     if let Some(path) = &options.save_plan {
-        saved_plan::save(&test, path);
+        saved_plan::save(test, path);
     }
 
-    let report = completion::complete(&test, &mut judgement, options, &mut store, &|draft, store| {
+    let keep_draft = |draft: &RunReport<'_>, store: &RunFolder| {
         if audience == Audience::User {
             keep_for_forced_exit(draft, options, store);
         }
-    });
-    print_report(&report, options, &store, output)?;
+    };
+    let report = completion::complete(test, &mut judgement, options, store, &keep_draft);
+    print_report(&report, options, store, output)?;
     // Ctrl-C may have skipped experiments without changing the verdict. No further run may follow.
-    let status = if interrupts::is_raised() { INTERRUPTED } else { report.status() };
-    Ok(TestRun { status, store: Some(store), is_inexact: !test.outcome.extended.is_exact })
+    Ok(if interrupts::is_raised() { INTERRUPTED } else { report.status() })
 }
 
 /// Prints the start of the report, so that the user need not wait for the diagnosis. Also prints any warning about the
@@ -175,13 +194,13 @@ fn print_heading(TestOptions { config, report, .. }: &TestOptions, output: &mut 
     output.writer.flush()
 }
 
-/// Runs a test a second time and compares the two runs. Returns `status`, the exit status of the first run, unless the
-/// runs differ or the second one does not finish.
+/// Runs a test a second time and compares the two runs. Returns the exit status of the first run, unless the runs
+/// differ or the second one does not finish.
 fn check_determinism(
     options: &TestOptions,
     interrupts: &SignalHandlers,
     first: &RunFolder,
-    status: u8,
+    first_status: u8,
     output: &mut Output<'_>,
 ) -> io::Result<u8> {
     let repeated = repeat_silently(options, interrupts, output)?;
@@ -190,18 +209,15 @@ fn check_determinism(
     }
     let Some(second) = repeated.store else { return Ok(repeated.status) };
 
-    let activity = Activity::begin("comparing the two runs");
-    let difference = determinism::compare([first.folder(), second.folder()])?;
-    drop(activity);
-    let Some(difference) = difference else {
+    let Some(difference) = determinism::compare([first.folder(), second.folder()])? else {
         print_comparison("a second run was identical, byte for byte", options, output)?;
-        return Ok(status);
+        return Ok(first_status);
     };
 
     let remark = if repeated.is_inexact { ", which depended on real time," } else { "" };
     let message = format!("a second run ({}){remark} differs in {difference}", second.folder().display());
-    if status == VALID {
-        // The files of the first run say that the test passed.
+    if first_status == VALID {
+        // The files of the first run say that the test passed, and must be corrected.
         export_difference(&message, options);
     }
     print_comparison(&message, options, output)?;
@@ -222,10 +238,12 @@ fn repeat_silently(options: &TestOptions, interrupts: &SignalHandlers, output: &
 /// Reports a difference between two runs as a broken test in the requested `JUnit` and Markdown files.
 fn export_difference(message: &str, options: &TestOptions) {
     let suite = Suite::of_broken_run(&options.config, message, &[]);
-    let markdown = RunSummary { config: &options.config, assessment: None, broken: Some(message), explained: &[] };
-    let errors =
-        [junit::write(&[suite], options.report.junit.as_deref()), markdown.write(options.report.markdown.as_deref())];
-    errors.into_iter().flatten().for_each(warn);
+    let summary = RunSummary { config: &options.config, assessment: None, broken: Some(message), explained: &[] };
+    let junit_error = junit::write(&[suite], options.report.junit.as_deref());
+    let markdown_error = summary.write(options.report.markdown.as_deref());
+    for error in [junit_error, markdown_error].into_iter().flatten() {
+        warn(error);
+    }
 }
 
 /// Prints the result of `--check-determinism`.

@@ -67,7 +67,7 @@ pub(super) fn trace(arguments: &TraceArguments, output: &mut Output<'_>) -> io::
         Err(rejection) => return reject(&rejection, output),
     };
     let run = arguments.run.clone().unwrap_or_else(|| output.store.join("latest"));
-    let rows = match rows(&run, &filter) {
+    let rows = match read_rows(&run, &filter) {
         Ok(rows) => rows,
         Err(problem) => {
             output.print(format_args!("Cannot trace {}: {problem}", run.display()))?;
@@ -83,15 +83,17 @@ pub(super) fn trace(arguments: &TraceArguments, output: &mut Output<'_>) -> io::
     if rows.is_empty() {
         warn(format_args!("The trace of {} has no such rows.", run.display()));
     }
-    let minimal = folder_of(&run).join(MINIMAL_TEST);
-    if minimal.is_dir() {
-        let minimal = minimal.display().to_string();
-        warn(format_args!(
-            "This is the full run. For its minimal test, run `gloomers trace {}`.",
-            shell_word(&minimal)
-        ));
-    }
+    suggest_minimal_test(&run);
     Ok(VALID)
+}
+
+/// Tells the user how to trace the minimal test of a run, if the run has one.
+fn suggest_minimal_test(run: &Path) {
+    let folder = folder_of(run).join(MINIMAL_TEST);
+    if folder.is_dir() {
+        let command = format!("gloomers trace {}", shell_word(&folder.to_string_lossy()));
+        warn(format_args!("This is the full run. For its minimal test, run `{command}`."));
+    }
 }
 
 /// Validates the options that select rows.
@@ -108,7 +110,7 @@ fn read_filter(arguments: &TraceArguments) -> Result<Filter, Rejection> {
 }
 
 /// Reads a run, and returns the rows of its trace that pass the filter.
-fn rows(run: &Path, filter: &Filter) -> Result<Vec<String>, TraceError> {
+fn read_rows(run: &Path, filter: &Filter) -> Result<Vec<String>, TraceError> {
     let _activity = Activity::begin("reading the run");
     let folder = folder_of(run);
     let (setting, journal) = stored_run::messages(run)?;

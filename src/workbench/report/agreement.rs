@@ -69,6 +69,22 @@ enum HistoryOrigin {
     EndedEarly(EarlyEnd),
 }
 
+impl HistoryOrigin {
+    const fn early_end(self) -> Option<EarlyEnd> {
+        match self {
+            Self::EndedEarly(end) => Some(end),
+            Self::AsInMaelstrom | Self::UnlikeMaelstrom => None,
+        }
+    }
+}
+
+/// Assesses a test whose checks had these `outcomes`.
+fn assess_outcomes(outcomes: &[CheckOutcome], standard: Standard, origin: HistoryOrigin) -> Assessment {
+    let mut results = results(FixedReport { verdict: workload_verdict(outcomes), ..FixedReport::default() });
+    results.has_other_history = origin == HistoryOrigin::UnlikeMaelstrom;
+    Assessment::new(results, outcomes.to_vec(), standard, origin.early_end())
+}
+
 #[test]
 fn the_words_the_status_the_json_and_junit_never_contradict_each_other() {
     let origins = [
@@ -103,23 +119,17 @@ struct RenderedVerdict {
 impl RenderedVerdict {
     /// Assesses and renders a test whose checks had these `outcomes`.
     fn new(mut outcomes: Vec<CheckOutcome>, standard: Standard, origin: HistoryOrigin) -> Self {
-        let early_end = match origin {
-            HistoryOrigin::EndedEarly(end) => Some(end),
-            HistoryOrigin::AsInMaelstrom | HistoryOrigin::UnlikeMaelstrom => None,
-        };
-        let completion_verdict = Verdict::from(early_end.is_none());
+        let completion_verdict = Verdict::from(origin.early_end().is_none());
         outcomes.push(outcome(Check::Completed, completion_verdict.into()));
-
-        let verdict = workload_verdict(&outcomes);
-        let mut results = results(FixedReport { verdict, ..FixedReport::default() });
-        results.has_other_history = origin == HistoryOrigin::UnlikeMaelstrom;
-        let assessment = Assessment::new(results, outcomes.clone(), standard, early_end);
+        let assessment = assess_outcomes(&outcomes, standard, origin);
+        let maelstrom_verdict =
+            if origin == HistoryOrigin::AsInMaelstrom { Some(workload_verdict(&outcomes)) } else { None };
 
         let why_broken = if assessment.early_end.is_some() { Some("cut short") } else { None };
         let no_explanation = [];
         Self {
             outcomes,
-            maelstrom_verdict: if origin == HistoryOrigin::AsInMaelstrom { Some(verdict) } else { None },
+            maelstrom_verdict,
             text: printed_verdict(&assessment),
             suite: Suite::of_checks(String::new(), Some(&assessment), why_broken, &no_explanation),
             assessment,
@@ -129,19 +139,8 @@ impl RenderedVerdict {
     /// Asserts that the exit status, the printed words, the JSON and the `JUnit` suite give the same verdict.
     fn assert_formats_agree(&self) {
         let Self { assessment, text, suite, .. } = self;
-        let status = assessment.conclusion().exit_status;
         let word = text.split_whitespace().nth(1).expect("the verdict follows its label");
-        // The statuses are literals, because scripts rely on these numbers.
-        let (expected, closing_start) = match (status, assessment.early_end, word) {
-            (0, None, "valid") => (Verdict::True, "Everything looks good!"),
-            (0, None, "stalled") if assessment.standard == Standard::Maelstrom => (Verdict::True, ""),
-            (1, None, "invalid") => (Verdict::False, "Analysis invalid!"),
-            (2, None, "unknown") => (Verdict::Unknown, "Errors occurred"),
-            (2 | 255, Some(_), "invalid") => (Verdict::False, ""),
-            (130, Some(_), "none") => (Verdict::Unknown, "Interrupted"),
-            (2 | 255, Some(_), "unknown" | "inconclusive") => (Verdict::Unknown, ""),
-            _ => panic!("{self}"),
-        };
+        let (expected, closing_start) = self.expected_verdict_and_closing(word);
 
         let closing_line = text.lines().last().expect("the closing line");
         assert!(closing_line.starts_with(closing_start), "{self}");
@@ -156,6 +155,24 @@ impl RenderedVerdict {
         assert_eq!(json["valid"], expected_json, "{self}");
         assert_eq!(suite.verdict(), expected, "{self}");
         assert_eq!(assessment.failure().is_some(), word == "invalid", "{self}");
+    }
+
+    /// Returns the verdict and the start of the closing line that go with the exit status and the printed `word`. An
+    /// empty start allows any line. Panics if the status and the word contradict each other.
+    fn expected_verdict_and_closing(&self, word: &str) -> (Verdict, &'static str) {
+        let assessment = &self.assessment;
+        let status = assessment.conclusion().exit_status;
+        // The statuses are literals, because scripts rely on these numbers.
+        match (status, assessment.early_end, word) {
+            (0, None, "valid") => (Verdict::True, "Everything looks good!"),
+            (0, None, "stalled") if assessment.standard == Standard::Maelstrom => (Verdict::True, ""),
+            (1, None, "invalid") => (Verdict::False, "Analysis invalid!"),
+            (2, None, "unknown") => (Verdict::Unknown, "Errors occurred"),
+            (2 | 255, Some(_), "invalid") => (Verdict::False, ""),
+            (130, Some(_), "none") => (Verdict::Unknown, "Interrupted"),
+            (2 | 255, Some(_), "unknown" | "inconclusive") => (Verdict::Unknown, ""),
+            _ => panic!("{self}"),
+        }
     }
 
     fn assert_claims_about_maelstrom_hold(&self) {

@@ -228,15 +228,18 @@ fn listed_steps(minimal: &Reproduction, fault_count: usize) -> Vec<ExplanationSt
     let candidates =
         scenario.steps().iter().enumerate().filter(|(_, step)| lists_operations || !step.action.is_operation());
 
-    let mut listed = Vec::new();
-    for (index, step) in candidates.take(MAX_STEPS) {
-        // A `stale` step may wait many seconds for its request, such as a final read, so it gets the request's time.
-        let time = minimal.stale_times.get(&index).unwrap_or(&step.at);
-        let time_us = i64::try_from(time.as_micros()).unwrap_or(i64::MAX);
-        listed.push(ExplanationStep::remark(describe(step)).at(time_us));
-    }
+    let mut listed: Vec<_> =
+        candidates.take(MAX_STEPS).map(|(index, step)| explain_step(minimal, index, step)).collect();
     listed.sort_by_key(|step| step.time_us);
     listed
+}
+
+/// Describes the `step` at `index` of a plan, with the time at which it took effect.
+fn explain_step(minimal: &Reproduction, index: usize, step: &ScenarioStep) -> ExplanationStep {
+    // A `stale` step may wait many seconds for its request, such as a final read, so it gets the request's time.
+    let time = minimal.stale_times.get(&index).unwrap_or(&step.at);
+    let time_us = i64::try_from(time.as_micros()).unwrap_or(i64::MAX);
+    ExplanationStep::remark(describe(step)).at(time_us)
 }
 
 /// Says which latency the failure needs, and why the plan may not be the smallest.
@@ -272,22 +275,16 @@ fn describe_early_stop(shrunk: &Shrunk) -> Option<String> {
 }
 
 /// Returns the machine-readable form of a cause, for the results map.
-pub fn to_edn(
-    Shrunk { minimal, early_stop, runs, is_reduced, .. }: &Shrunk,
-    command: &str,
-    regression: &RegressionOffer,
-) -> Value {
+pub fn to_edn(shrunk: &Shrunk, command: &str, regression: &RegressionOffer) -> Value {
+    let minimal = &shrunk.minimal;
     let scenario = &minimal.config.scenario;
-    // The time limit is the first whole second after the last step.
-    let last_step_s = scenario.steps().last().map_or(0, |step| step.at.as_secs());
-    let time_limit = Duration::from_secs(last_step_s + 1);
-
+    let has_finished = shrunk.early_stop.is_none();
     let mut entries = vec![
         ("needs", Value::Vector(faults(scenario).iter().map(PlannedFault::to_edn).collect())),
-        ("smallest", (early_stop.is_none() && *is_reduced).into()),
-        ("time-limit", Value::str(format_duration(time_limit))),
-        ("runs", Value::count(*runs)),
-        ("finished", early_stop.is_none().into()),
+        ("smallest", (has_finished && shrunk.is_reduced).into()),
+        ("time-limit", Value::str(format_duration(time_limit(scenario)))),
+        ("runs", Value::count(shrunk.runs)),
+        ("finished", has_finished.into()),
         ("command", Value::str(command)),
         ("regression", regression.to_edn()),
         ("plan", Value::Vector(scenario.steps().iter().map(step_to_edn).collect())),
@@ -301,6 +298,12 @@ pub fn to_edn(
         entries.push(("operations", Value::lines(minimal.summaries.clone())));
     }
     Value::record(entries)
+}
+
+/// Returns the first whole second after the last step of a plan.
+fn time_limit(scenario: &Scenario) -> Duration {
+    let last_step_s = scenario.steps().last().map_or(0, |step| step.at.as_secs());
+    Duration::from_secs(last_step_s + 1)
 }
 
 /// Reads the explanation of the cause from a run's folder. Returns `None` if no experiments were run.

@@ -1,5 +1,7 @@
 //! Checks that every command that gloomers prints for a test parses back to the same test.
 
+use std::ffi::OsString;
+
 use gossip_gloomers_checker::check::{Availability, txn};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::can_trace;
@@ -30,11 +32,7 @@ fn read_back(config: &TestConfig) -> TestConfig {
     }
     let printed = config.command(file.as_deref()).to_string();
 
-    let script = format!("gloomers() {{ printf '%s\\0' \"$@\"; }}; {printed}");
-    let split = std::process::Command::new("/bin/sh").args(["-c", &script]).output().expect("a shell").stdout;
-    let words: Vec<_> = String::from_utf8(split).expect("valid text").split_terminator('\0').map(Into::into).collect();
-
-    let options = match command(&words) {
+    let options = match command(&split_with_shell(&printed)) {
         Ok(Subcommands::Reporting(ReportingCommand::Test(arguments))) => read(&arguments),
         Ok(other) => panic!("{printed}: {other:?}"),
         Err(rejection) => Err(rejection),
@@ -42,7 +40,44 @@ fn read_back(config: &TestConfig) -> TestConfig {
     options.unwrap_or_else(|rejection| panic!("{printed}: {rejection}")).config
 }
 
+/// Returns the arguments that a real shell passes to `gloomers` for a command line.
+fn split_with_shell(line: &str) -> Vec<OsString> {
+    // A shell function stands in for the program, and prints a NUL after each argument.
+    let script = format!("gloomers() {{ printf '%s\\0' \"$@\"; }}; {line}");
+    let output = std::process::Command::new("/bin/sh").args(["-c", &script]).output().expect("a shell");
+    String::from_utf8(output.stdout).expect("valid text").split_terminator('\0').map(Into::into).collect()
+}
+
+/// Resets the nemesis interval of a test without faults, because its command does not have the interval.
+fn without_unused_interval(mut config: TestConfig) -> TestConfig {
+    if config.nemesis.is_empty() {
+        config.nemesis_interval = TestConfig::default().nemesis_interval;
+    }
+    config
+}
+
+/// Adapts the faults and the options of a generated test to its clock and its nodes.
+fn without_conflicts(mut config: TestConfig) -> TestConfig {
+    config.nemesis.retain(|fault| !fault.needs_programs());
+    if !config.virtual_time {
+        config.nemesis.retain(|fault| !fault.is_virtual());
+        config.power_loss = false;
+        config.jitter = Jitter::None;
+        config.processors = 1;
+    }
+
+    let can_store = config.subject != NodeSource::Builtin || config.workload.has_durable_node();
+    if can_store {
+        config.durable |= config.nemesis.iter().any(|fault| fault.is_of_disks());
+    } else {
+        config.nemesis.retain(|fault| !fault.is_of_disks());
+        config.durable = false;
+    }
+    without_unused_interval(config)
+}
+
 prop_compose! {
+    /// Generates the workload, the nodes and the load of a test. The nodes are built in if programs cannot be traced.
     fn cluster()(
         workload in select(&WorkloadKind::MAELSTROM[..]),
         program in proptest::option::of((select(&AWKWARD[..]), subsequence(&AWKWARD[..], 0..3))),
@@ -53,9 +88,9 @@ prop_compose! {
         (threads_per_node, extra_threads) in select(&[(1, 0), (2, 0), (4, 0), (1, 1)][..]),
         rate in prop_oneof![Just(0.0), 0.0..2000.0],
         seconds in 2_u64..1000,
-        init_timeout in prop_oneof![Just(10_000_000_000), 1_u64..100_000_000_000],
-        client_timeout in proptest::option::of(1_000_000_u64..100_000_000_000),
-        warm_up in prop_oneof![Just(0), 1_u64..2_000_000_000],
+        init_timeout_ns in prop_oneof![Just(10_000_000_000), 1_u64..100_000_000_000],
+        client_timeout_ns in proptest::option::of(1_000_000_u64..100_000_000_000),
+        warm_up_ns in prop_oneof![Just(0), 1_u64..2_000_000_000],
         (key_count, max_txn_length, max_writes_per_key) in (1_u64..12, 1_u64..6, 15_u64..18),
         seed: u64,
     ) -> TestConfig {
@@ -68,9 +103,9 @@ prop_compose! {
             nodes,
             rate,
             time_limit: Duration::from_secs(seconds),
-            init_timeout: Duration::from_nanos(init_timeout),
-            client_timeout: client_timeout.map(Duration::from_nanos),
-            warm_up: Duration::from_nanos(warm_up),
+            init_timeout: Duration::from_nanos(init_timeout_ns),
+            client_timeout: client_timeout_ns.map(Duration::from_nanos),
+            warm_up: Duration::from_nanos(warm_up_ns),
             key_count,
             max_txn_length,
             max_writes_per_key,
@@ -91,7 +126,7 @@ prop_compose! {
         (mean_ms, shape) in (0_u64..4, select(&[Shape::Constant, Shape::Uniform, Shape::Exponential][..])),
         (is_free, (_, topology)) in (any::<bool>(), select(&Topology::ALL[..])),
         (loss, duplication, late) in (probability(), probability(), probability()),
-        (nemesis, gap) in (subsequence(&Fault::ALL[..], 0..4).prop_shuffle(), 1_000_000_u64..20_000_000_000),
+        (nemesis, interval_ns) in (subsequence(&Fault::ALL[..], 0..4).prop_shuffle(), 1_000_000_u64..20_000_000_000),
         availability in prop_oneof![
             Just(None),
             Just(Some(Availability::Total)),
@@ -107,56 +142,46 @@ prop_compose! {
             Scenario::default()
         };
 
-        let can_store = cluster.subject != NodeSource::Builtin || cluster.workload.has_durable_node();
-        let is_possible = |fault: &Fault| {
-            let suits_clock = virtual_time || !fault.is_virtual();
-            let suits_storage = can_store || !fault.is_of_disks();
-            suits_clock && suits_storage && !fault.needs_programs()
-        };
-        let nemesis: Vec<_> = nemesis.into_iter().filter(is_possible).collect();
-        let has_disk_faults = nemesis.iter().any(|fault| fault.is_of_disks());
-        // The interval is not printed when there are no faults.
-        let nemesis_interval = if nemesis.is_empty() { cluster.nemesis_interval } else { Duration::from_nanos(gap) };
-
-        TestConfig {
+        without_conflicts(TestConfig {
             latency: Latency { shape: if mean_ms == 0 { Shape::Constant } else { shape }, mean_ms },
             delivery: if is_free { DeliveryMode::Free } else { DeliveryMode::Held },
             topology,
             loss,
             duplication,
             late,
-            nemesis_interval,
+            nemesis,
+            nemesis_interval: Duration::from_nanos(interval_ns),
             scenario,
             availability,
             consistency_models: models.into_iter().map(str::to_owned).collect(),
             rules: Rules { is_strict, excuses_faults, checks_progress },
-            durable: can_store && (durable || has_disk_faults),
-            nemesis,
-            power_loss: power_loss && virtual_time,
+            durable,
+            power_loss,
             virtual_time,
-            jitter: if virtual_time { jitter } else { Jitter::None },
+            jitter,
             has_instant_logs,
             expects_flood: false,
             skips_post_checks: false,
             counts_dead_threads: false,
-            processors: if virtual_time { processors } else { 1 },
+            processors,
             ..cluster
-        }
+        })
     }
 }
 
 prop_compose! {
+    /// Generates a test with a client program. Its nodes are programs, or may be servers in virtual time.
     fn config_with_client()(
         config in config(),
         workload in select(WorkloadKind::all().collect::<Vec<_>>()),
         [client, command, ready] in [(); 3].map(|()| select(&AWKWARD[..])),
-        arguments in subsequence(&AWKWARD[..], 0..3),
+        client_arguments in subsequence(&AWKWARD[..], 0..3),
         [peer, checker] in [(); 2].map(|()| proptest::option::of(select(&AWKWARD[..]))),
-        [is_server, assertions]: [bool; 2],
+        [wants_server, assertions]: [bool; 2],
     ) -> TestConfig {
         let server = Server { command: command.into(), ready: ready.into(), peer: peer.map(Into::into) };
-        let is_server = is_server && config.virtual_time;
-        let arguments = arguments.into_iter().map(Into::into).collect();
+        let is_server = wants_server && config.virtual_time;
+        let arguments = client_arguments.into_iter().map(Into::into).collect();
         TestConfig {
             workload,
             subject: if is_server { NodeSource::Server(server) } else { NodeSource::Program(command.into()) },
@@ -185,11 +210,7 @@ proptest! {
 fn the_command_for_a_swarm_seed_parses_back_to_the_same_test() {
     for workload in WorkloadKind::MAELSTROM {
         for config in (0..10).map(|seed| Swarm::of(workload).config(seed)) {
-            let read = read_back(&config);
-            // The nemesis interval is not printed when there are no faults.
-            let nemesis_interval =
-                if config.nemesis.is_empty() { read.nemesis_interval } else { config.nemesis_interval };
-            assert_eq!(read, TestConfig { nemesis_interval, ..config });
+            assert_eq!(read_back(&config), without_unused_interval(config));
         }
     }
 }
@@ -216,12 +237,8 @@ fn with_examples(setting: &str, options: &[&TestOption]) -> Option<TestConfig> {
         words.extend(option.words(value));
     }
 
-    let mut config = TestOptions::parse(words.into_iter().map(Into::into)).ok()?.config;
-    // The nemesis interval is not printed when there are no faults.
-    if config.nemesis.is_empty() {
-        config.nemesis_interval = TestConfig::default().nemesis_interval;
-    }
-    Some(config)
+    let parsed = TestOptions::parse(words.into_iter().map(Into::into)).ok()?;
+    Some(without_unused_interval(parsed.config))
 }
 
 #[test]

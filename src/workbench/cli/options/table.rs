@@ -92,11 +92,6 @@ pub(super) fn is_list(placeholder: &str) -> bool {
 
 /// Converts a row of the table to an argument of `command`.
 fn argument(option: &TestOption, command: Command) -> Arg {
-    let action = match option.value {
-        None => ArgAction::SetTrue,
-        Some(_) if option.is_repeatable || is_combined(option, command) => ArgAction::Append,
-        Some(_) => ArgAction::Set,
-    };
     // An argument for another program may itself be an option, as in `--client-arg --verbose`.
     let is_program_argument = option.value == Some("ARGUMENT");
     let is_fixed = command == Command::Swarm && option.fixed_in_swarm.is_some();
@@ -105,7 +100,7 @@ fn argument(option: &TestOption, command: Command) -> Arg {
         .long(option.name)
         .short(option.short)
         .visible_alias(option.alias)
-        .action(action)
+        .action(action(option, command))
         .value_name(option.value)
         .allow_hyphen_values(is_program_argument)
         .requires_ifs(option.needs.map(|name| (ArgPredicate::IsPresent, name)))
@@ -114,6 +109,15 @@ fn argument(option: &TestOption, command: Command) -> Arg {
         .hide(is_fixed)
         .help_heading(option.group.heading());
     with_help(argument, option, command)
+}
+
+/// Returns how clap stores an occurrence of an option.
+fn action(option: &TestOption, command: Command) -> ArgAction {
+    match option.value {
+        None => ArgAction::SetTrue,
+        Some(_) if option.is_repeatable || is_combined(option, command) => ArgAction::Append,
+        Some(_) => ArgAction::Set,
+    }
 }
 
 /// Gives an option's argument its text for `--help`, and its brief text if `-h` shows the option.

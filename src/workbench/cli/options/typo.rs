@@ -53,10 +53,12 @@ fn likeliest_command<'a>(program: &'a Command, words: &[Cow<'_, str>]) -> Option
 
 /// Returns whether a command accepts an option, written as `--rate`, `--rate=5`, `-w` or `-wecho`.
 pub(super) fn accepts_option(command: &Command, option: &str) -> bool {
-    command.get_arguments().any(|argument| match option.strip_prefix("--") {
-        Some(long) => argument.get_long().is_some_and(|name| long.split('=').next() == Some(name)),
-        None => argument.get_short().is_some_and(|name| option[1..].starts_with(name)),
-    })
+    if let Some(long) = option.strip_prefix("--") {
+        let name = long.split_once('=').map_or(long, |(name, _value)| name);
+        return command.get_arguments().any(|argument| argument.get_long() == Some(name));
+    }
+    let Some(short) = option.strip_prefix('-') else { return false };
+    command.get_arguments().filter_map(clap::Arg::get_short).any(|letter| short.starts_with(letter))
 }
 
 /// Returns a suffix for an error message that suggests a name similar to `text`, or an empty string if there is none.
@@ -116,9 +118,8 @@ pub(super) fn rejection(error: &clap::Error) -> Rejection {
 /// Describes a conflict between two options, or a missing or invalid value. Any other error keeps clap's first line.
 fn describe_misuse(error: &clap::Error) -> String {
     let argument = invalid_argument(error);
-    if argument.starts_with("--")
-        && let Some(conflicting) = first_context(error, ContextKind::PriorArg)
-    {
+    let is_option = argument.starts_with("--");
+    if is_option && let Some(conflicting) = first_context(error, ContextKind::PriorArg) {
         return format!("{} cannot be used with {}", option_name(&argument), option_name(conflicting));
     }
 
@@ -130,7 +131,11 @@ fn describe_misuse(error: &clap::Error) -> String {
         let hint = hint(error, ContextKind::SuggestedValue);
         return format!("Invalid {argument}: \"{value}\"; must be one of {}{hint}", choices.join(", "));
     }
+    first_line(error)
+}
 
+/// Returns the first line of clap's own message, without its label.
+fn first_line(error: &clap::Error) -> String {
     error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
 }
 

@@ -1,6 +1,7 @@
 //! Prints the results of `gloomers regress`, and writes them as JSON, Markdown and `JUnit` XML.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::{fs, io};
 
 use gossip_gloomers_checker::check::Verdict;
@@ -16,6 +17,14 @@ use crate::report::junit::{self, Case, CaseResult, FailureDetails, Suite};
 use crate::report::markdown;
 use crate::report::screen::Color;
 
+/// The combined outcome of the runs of one test.
+pub(super) struct RegressionOutcome {
+    /// The result, or `None` after Ctrl-C.
+    pub(super) result: Option<RegressionResult<()>>,
+    /// The `--known` kinds of failure that occurred.
+    pub(super) known: BTreeSet<FailureKind>,
+}
+
 /// The result of one test. `--json-file` stores a list of these.
 #[derive(Serialize)]
 pub(super) struct TestLine<'a> {
@@ -24,7 +33,8 @@ pub(super) struct TestLine<'a> {
     finding: &'a str,
     #[serde(skip)]
     verdict: Verdict,
-    result: &'static str,
+    #[serde(rename = "result")]
+    label: &'static str,
     details: String,
     /// The kinds of failure that occurred and were set aside.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
@@ -35,22 +45,22 @@ pub(super) struct TestLine<'a> {
 }
 
 impl<'a> TestLine<'a> {
-    /// Describes a test. It has no `result` if it was interrupted.
+    /// Describes the `outcome` of a test. `command` replays the run that did not pass.
     pub(super) fn new(
         name: &'a str,
         test: &'a RegressionTest,
-        result: Option<&RegressionResult<()>>,
+        outcome: RegressionOutcome,
         command: Option<String>,
-        known: BTreeSet<FailureKind>,
     ) -> Self {
-        let (verdict, word, mut details) = match result {
+        let RegressionOutcome { result, known } = outcome;
+        let (verdict, label, mut details) = match result {
             Some(result) => (result.verdict(), result.word(), result.to_string()),
             None => (Verdict::Unknown, "undecided", "interrupted".to_owned()),
         };
         if verdict == Verdict::True {
             details.extend(known.iter().map(|kind| format!("; a run has the known failure {kind}")));
         }
-        Self { name, finding: &test.finding, verdict, result: word, details, known, command }
+        Self { name, finding: &test.finding, verdict, label, details, known, command }
     }
 
     /// Names the saved finding if the test failed in other words, because the program may have another bug.
@@ -66,7 +76,7 @@ impl<'a> TestLine<'a> {
             Verdict::False => Color::Red,
             Verdict::Unknown => Color::Yellow,
         };
-        let label = screen.paint(color, &format!("{:<LABEL_WIDTH$}", self.result));
+        let label = screen.paint(color, &format!("{:<LABEL_WIDTH$}", self.label));
         let line = format!("{label}{}: {}", one_line(self.name), one_line(&self.details));
         writeln!(writer, "{}", screen.wrap_painted(&line, LABEL_WIDTH))?;
 
@@ -94,7 +104,7 @@ impl<'a> TestLine<'a> {
     fn to_markdown(&self) -> String {
         let text = markdown::escape(&format!("{}: {}", self.name, self.details));
         let command = self.command.as_ref().map(|command| format!("\n{}", markdown::code("console", command)));
-        format!("\n**{}** {text}\n{}", self.result, command.unwrap_or_default())
+        format!("\n**{}** {text}\n{}", self.label, command.unwrap_or_default())
     }
 }
 
@@ -120,15 +130,16 @@ fn export(lines: &[TestLine<'_>], totals: &str, suite: Suite, files: &ReportFile
     let sections: String = lines.iter().map(TestLine::to_markdown).collect();
     let summary = format!("### gloomers regress: {totals}\n{sections}");
 
-    let mut write_errors = Vec::new();
-    if let Some(path) = &files.json.json_file
-        && let Err(error) = fs::write(path, json)
-    {
-        write_errors.push(format!("cannot write {}: {error}", path.display()));
-    }
-    write_errors.extend(markdown::write(files.markdown_file.as_deref(), || summary));
-    write_errors.extend(junit::write(&[suite], files.junit.as_deref()));
-    Ok(write_errors)
+    let json_error = write_json(&json, files.json.json_file.as_deref());
+    let markdown_error = markdown::write(files.markdown_file.as_deref(), || summary);
+    let junit_error = junit::write(&[suite], files.junit.as_deref());
+    Ok([json_error, markdown_error, junit_error].into_iter().flatten().collect())
+}
+
+/// Writes `json` to `file`, if there is one. Returns an error message if that fails.
+fn write_json(json: &[u8], file: Option<&Path>) -> Option<String> {
+    let file = file?;
+    fs::write(file, json).err().map(|error| format!("cannot write {}: {error}", file.display()))
 }
 
 /// Returns a suite with one case for each test. Its output lists the known failures.

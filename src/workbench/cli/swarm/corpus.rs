@@ -35,31 +35,34 @@ fn read_folder(path: &Path, programs: &TestConfig, swarm: &mut Swarm) -> Result<
     Ok(())
 }
 
-/// Reads a corpus file, and adds its tests to `swarm`, to be run with `programs`. Skips duplicates and the tests of
-/// other workloads. A missing file counts as empty.
+/// Adds the tests in a corpus file to `swarm`, to be run with `programs`.
 fn read_file(path: &Path, programs: &TestConfig, swarm: &mut Swarm) -> Result<(), String> {
-    let content = match text_file::read(path) {
-        Ok(content) => content,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(format!("Cannot read {}: {error}", path.display())),
-    };
-
-    let mut seen = BTreeSet::new();
-    for CorpusEntry { place, workload, seed, test } in corpus::parse(path, &content)? {
-        if workload != swarm.workload {
-            continue;
-        }
-        let is_new = seen.insert((seed, test.clone()));
-        if !is_new {
-            continue;
-        }
+    for CorpusEntry { place, seed, test, .. } in read_entries(path, swarm.workload)? {
         match test {
-            Some(test) => swarm.stored.push(test.bind(programs).map_err(|why| format!("{place}: {}", abridge(&why)))?),
+            Some(saved) => {
+                let bound = saved.bind(programs).map_err(|why| format!("{place}: {}", abridge(&why)))?;
+                swarm.stored.push(bound);
+            }
             // Earlier releases stored only the seed.
             None => swarm.add_classic_seed(seed),
         }
     }
     Ok(())
+}
+
+/// Reads the distinct entries of one workload from a corpus file. A missing file counts as empty.
+fn read_entries(path: &Path, workload: WorkloadKind) -> Result<Vec<CorpusEntry>, String> {
+    let content = match text_file::read(path) {
+        Ok(content) => content,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) => return Err(format!("Cannot read {}: {error}", path.display())),
+    };
+
+    let mut entries = corpus::parse(path, &content)?;
+    entries.retain(|entry| entry.workload == workload);
+    let mut seen = BTreeSet::new();
+    entries.retain(|entry| seen.insert((entry.seed, entry.test.clone())));
+    Ok(entries)
 }
 
 /// Adds the test of each new kind of failure, except those that `swarm` has already read from the corpus. Warns
@@ -77,13 +80,18 @@ pub(super) fn add(path: &Path, swarm: &Swarm, report: &SwarmReport) -> io::Resul
         }
     }
 
+    warn_about_single_runs(path, &entries);
+    Ok(())
+}
+
+/// Warns if any of the `entries` that were added to the corpus at `path` has only a single run.
+fn warn_about_single_runs(path: &Path, entries: &[(u64, &RegressionTest)]) {
     let single_runs = entries.iter().filter(|(_, test)| test.repetitions == 1).count();
     if single_runs > 0 {
         let failures = counted(single_runs, "failure");
         let path = path.display();
         warn(format_args!("For {failures}, {path} got only a single run, which may miss the bug after an edit."));
     }
-    Ok(())
 }
 
 /// Returns the distinct tests of a report that are not yet in the corpus, each with its seed.
@@ -92,7 +100,8 @@ fn new_entries<'a>(swarm: &Swarm, report: &'a SwarmReport) -> Vec<(u64, &'a Regr
     let mut seen: BTreeSet<_> = swarm.stored.iter().map(RegressionTest::to_toml).collect();
     let mut entries = Vec::new();
     for (seed, test) in &report.entries {
-        if seen.insert(test.to_toml()) {
+        let is_new = seen.insert(test.to_toml());
+        if is_new {
             entries.push((*seed, test));
         }
     }

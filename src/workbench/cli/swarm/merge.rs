@@ -8,7 +8,7 @@ use clap::Args;
 use gossip_gloomers_checker::format;
 use gossip_gloomers_checker::text_file;
 
-use super::{finish, with_json_alias};
+use super::{export, with_json_alias};
 use crate::cli::options::{OUTPUT, Rejection, ReportFiles, change};
 use crate::cli::output::warn;
 use crate::cli::{Output, reject, supervisor};
@@ -43,20 +43,21 @@ pub(super) fn merge(arguments: &MergeArguments, output: &mut Output<'_>) -> io::
         supervisor::be_quiet();
     }
     match merge_files(&arguments.files) {
-        Ok(report) => finish(&report, &arguments.report, output),
+        Ok(report) => export::deliver(&report, &arguments.report, output),
         Err(rejection) => reject(&rejection, output),
     }
 }
 
 /// Reads and merges the reports in `files`, of which there must be at least one.
 fn merge_files(files: &[PathBuf]) -> Result<SwarmReport, Rejection> {
+    let read = |file: &Path| read_shard(file).map_err(|error| refusal(file, error));
     let (first_file, later_files) = files.split_first().expect("clap requires at least one file");
-    let mut merged = read_shard(first_file).map_err(|error| refusal(first_file, error))?;
+    let mut merged = read(first_file)?;
 
-    // The merged report takes the checksum of its build from the first file that has one.
+    // A conflict of builds names the file that supplied the merged build, which is the first file that has one.
     let mut build_source = first_file;
     for file in later_files {
-        let shard = read_shard(file).map_err(|error| refusal(file, error))?;
+        let shard = read(file)?;
         if merged.build.is_none() {
             build_source = file;
         }
@@ -83,7 +84,8 @@ fn describe_conflict(error: &MergeError, build_source: &Path) -> String {
 fn read_shard(file: &Path) -> Result<SwarmReport, ShardFileError> {
     let text = text_file::read(file)?;
     let report: SwarmReport = serde_json::from_str(&text)?;
-    if let Some(ignored) = format::unknown_keys_note(&serde_json::from_str(&text)?, &report) {
+    let with_all_keys: serde_json::Value = serde_json::from_str(&text)?;
+    if let Some(ignored) = format::unknown_keys_note(&with_all_keys, &report) {
         warn(format_args!("{}: {ignored}", file.display()));
     }
     Ok(report)

@@ -52,6 +52,19 @@ struct SwarmCounts {
     slow: SlowSeeds,
 }
 
+impl SwarmCounts {
+    /// Counts the test that this thread has finished, with its failure if it failed.
+    fn add_finished(&mut self, failure: Option<&FailedCase>, known: &KnownKinds, now: Duration) {
+        self.slow.finish(now);
+        self.done += 1;
+        if let Some(failure) = failure {
+            self.failed += 1;
+            let new_findings = failure.findings().into_iter().filter(|it| !it.is_known(known));
+            self.new_kinds.extend(new_findings.map(|it| it.kind));
+        }
+    }
+}
+
 enum ProgressMode {
     Hidden,
     Bar(ProgressBar),
@@ -91,38 +104,32 @@ impl SwarmProgress {
     pub(super) fn on_event(&self, event: SwarmEvent<'_>) {
         match event {
             SwarmEvent::Started { seed, command } => self.counts().slow.start(seed, command, self.elapsed()),
-            SwarmEvent::Finished(failed) => self.on_outcome(failed),
+            SwarmEvent::Finished(failure) => self.on_finished(failure),
             SwarmEvent::Shrinking => self.counts().is_shrinking = true,
         }
     }
 
     /// Counts and shows a test that has finished, with its failure if it failed.
-    fn on_outcome(&self, failed: Option<&FailedCase>) {
-        let is_first_of_kind = self.count_outcome(failed);
-        match (&self.display, failed) {
-            (ProgressMode::Bar(bar), _) => {
-                bar.set_message(self.state());
+    fn on_finished(&self, failure: Option<&FailedCase>) {
+        let mut counts = self.counts();
+        let kinds_before = counts.new_kinds.len();
+        counts.add_finished(failure, &self.known, self.elapsed());
+        let is_first_of_kind = counts.new_kinds.len() > kinds_before;
+        // `status` takes the same lock.
+        drop(counts);
+
+        match &self.display {
+            ProgressMode::Bar(bar) => {
+                bar.set_message(self.status());
                 bar.inc(1);
             }
-            (ProgressMode::Lines, Some(failed)) if is_first_of_kind => print(&failed.to_string()),
-            (ProgressMode::Lines | ProgressMode::Hidden, _) => {}
+            ProgressMode::Lines => {
+                if is_first_of_kind && let Some(failure) = failure {
+                    print(&failure.to_string());
+                }
+            }
+            ProgressMode::Hidden => {}
         }
-    }
-
-    /// Counts a finished test. `failed` is its failure, if it has one.
-    ///
-    /// Returns `true` if the test has a kind of failure that no earlier test had and that `--known` does not list.
-    fn count_outcome(&self, failed: Option<&FailedCase>) -> bool {
-        let mut counts = self.counts();
-        counts.slow.finish(self.elapsed());
-        counts.done += 1;
-
-        let Some(failed) = failed else { return false };
-        counts.failed += 1;
-        let kinds_before = counts.new_kinds.len();
-        let new_findings = failed.findings().into_iter().filter(|it| !it.is_known(&self.known));
-        counts.new_kinds.extend(new_findings.map(|it| it.kind));
-        counts.new_kinds.len() > kinds_before
     }
 
     /// Runs `work` and prints periodic status lines until it returns.
@@ -130,12 +137,7 @@ impl SwarmProgress {
         thread::scope(|scope| {
             // Nothing is sent. Dropping the sender ends the ticking thread.
             let (sender, receiver) = mpsc::channel::<()>();
-            scope.spawn(move || {
-                let mut next_status_at = progress_delay();
-                while receiver.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
-                    self.tick(&mut next_status_at);
-                }
-            });
+            scope.spawn(move || self.tick_until_closed(&receiver));
             let result = work();
             drop(sender);
             if let ProgressMode::Bar(bar) = &self.display {
@@ -145,28 +147,39 @@ impl SwarmProgress {
         })
     }
 
-    /// Prints the note on a slow test and the status, if they are due, and schedules the next status.
-    fn tick(&self, next_status_at: &mut Duration) {
-        let now = self.elapsed();
-        let note = self.counts().slow.next_note(now);
-        match (&self.display, note) {
-            (ProgressMode::Bar(bar), Some(note)) => bar.suspend(|| print(&note)),
-            (ProgressMode::Lines | ProgressMode::Hidden, Some(note)) => print(&note),
-            (_, None) => {}
-        }
-
-        if now >= *next_status_at {
-            *next_status_at = now + (now / LINE_INTERVAL_DIVISOR).clamp(MIN_LINE_INTERVAL, MAX_LINE_INTERVAL);
-            match &self.display {
-                ProgressMode::Bar(bar) => bar.set_message(self.state()),
-                ProgressMode::Lines => print(&format!("{:>4} s  {}\n", now.as_secs(), self.state())),
-                ProgressMode::Hidden => {}
+    /// Prints the notes on slow tests and the periodic status, until the sender of `channel` is dropped.
+    fn tick_until_closed(&self, channel: &mpsc::Receiver<()>) {
+        let mut next_status_at = progress_delay();
+        while channel.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
+            let now = self.elapsed();
+            self.note_slow_test(now);
+            if now >= next_status_at {
+                self.show_status(now);
+                let interval = (now / LINE_INTERVAL_DIVISOR).clamp(MIN_LINE_INTERVAL, MAX_LINE_INTERVAL);
+                next_status_at = now + interval;
             }
         }
     }
 
+    /// Prints the next note on a slow test, if one is due, even with `--quiet`.
+    fn note_slow_test(&self, now: Duration) {
+        let Some(note) = self.counts().slow.take_note(now) else { return };
+        match &self.display {
+            ProgressMode::Bar(bar) => bar.suspend(|| print(&note)),
+            ProgressMode::Lines | ProgressMode::Hidden => print(&note),
+        }
+    }
+
+    fn show_status(&self, now: Duration) {
+        match &self.display {
+            ProgressMode::Bar(bar) => bar.set_message(self.status()),
+            ProgressMode::Lines => print(&format!("{:>4} s  {}\n", now.as_secs(), self.status())),
+            ProgressMode::Hidden => {}
+        }
+    }
+
     /// Returns the status text, such as `40 of 1000 seeds, 2 failed`.
-    fn state(&self) -> String {
+    fn status(&self) -> String {
         let SwarmCounts { done, failed, is_shrinking, slow, .. } = &*self.counts();
         let of_total = self.seeds.map(|seeds| format!(" of {seeds}")).unwrap_or_default();
         let activity =

@@ -32,6 +32,22 @@ struct RunningSeed {
     is_noted: bool,
 }
 
+impl RunningSeed {
+    /// Says that this test is slow, compared with the `mean` running time of the finished tests.
+    fn note(&self, now: Duration, mean: Option<Duration>) -> String {
+        let comparison = match mean {
+            Some(mean) => format!(", and the average test took {:.1} s", mean.as_secs_f64()),
+            None => String::new(),
+        };
+        let seconds = now.saturating_sub(self.since).as_secs();
+        let predicate = format!("is still running after {seconds} s{comparison}");
+        match &self.command {
+            Some(command) => format!("Seed {} {predicate}. To run it alone:\n    {}\n", self.seed, one_line(command)),
+            None => format!("The corpus test with seed {} {predicate}.\n", self.seed),
+        }
+    }
+}
+
 impl SlowSeeds {
     pub(super) fn new(delay: Duration) -> Self {
         Self { delay, ..Self::default() }
@@ -50,9 +66,14 @@ impl SlowSeeds {
         }
     }
 
+    /// Returns the mean running time of the finished tests, if there are any.
+    const fn mean_duration(&self) -> Option<Duration> {
+        self.spent.checked_div(self.finished)
+    }
+
     /// Returns the running time from which a test is slow.
     fn threshold(&self) -> Duration {
-        let mean = self.spent / self.finished.max(1);
+        let mean = self.mean_duration().unwrap_or_default();
         (mean * MIN_MEANS).max(self.delay * MIN_DELAYS)
     }
 
@@ -63,25 +84,16 @@ impl SlowSeeds {
     }
 
     /// Returns a note about a slow test that has not had one yet, and marks that test as noted.
-    pub(super) fn next_note(&mut self, now: Duration) -> Option<String> {
+    pub(super) fn take_note(&mut self, now: Duration) -> Option<String> {
         if self.notes >= MAX_NOTES {
             return None;
         }
         let threshold = self.threshold();
+        let mean = self.mean_duration();
         let test = self.running.iter_mut().find(|test| !test.is_noted && now >= test.since + threshold)?;
         test.is_noted = true;
         self.notes += 1;
-
-        let comparison = match self.spent.checked_div(self.finished) {
-            Some(mean) => format!(", and the average test took {:.1} s", mean.as_secs_f64()),
-            None => String::new(),
-        };
-        let seconds = now.saturating_sub(test.since).as_secs();
-        let state = format!("is still running after {seconds} s{comparison}");
-        Some(match &test.command {
-            Some(command) => format!("Seed {} {state}. To run it alone:\n    {}\n", test.seed, one_line(command)),
-            None => format!("The corpus test with seed {} {state}.\n", test.seed),
-        })
+        Some(test.note(now, mean))
     }
 }
 
@@ -98,11 +110,11 @@ mod tests {
             seeds.start(1, None, Duration::ZERO);
             seeds.finish(usual * SECOND);
             seeds.start(2, Some("gloomers test".into()), usual * SECOND);
-            assert_eq!(seeds.next_note(due.saturating_sub(SECOND)), None);
-            let note = seeds.next_note(due).expect("the test is slow");
+            assert_eq!(seeds.take_note(due.saturating_sub(SECOND)), None);
+            let note = seeds.take_note(due).expect("the test is slow");
             assert!(note.starts_with("Seed 2 ") && note.ends_with("\n    gloomers test\n"), "{note}");
             assert_eq!(
-                (seeds.next_note(due), seeds.clause(due)),
+                (seeds.take_note(due), seeds.clause(due)),
                 (None, Some(format!(", seed 2 has run for {slow} s")))
             );
         }
@@ -112,6 +124,6 @@ mod tests {
     fn the_number_of_notes_is_limited() {
         let mut seeds = SlowSeeds::new(Duration::ZERO);
         (0..99).for_each(|seed| seeds.start(seed, None, Duration::ZERO));
-        assert_eq!(std::iter::from_fn(|| seeds.next_note(SECOND)).count(), MAX_NOTES);
+        assert_eq!(std::iter::from_fn(|| seeds.take_note(SECOND)).count(), MAX_NOTES);
     }
 }

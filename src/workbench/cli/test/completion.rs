@@ -11,6 +11,7 @@ use gossip_gloomers_simulator::judge::Judgement;
 use super::experiments::find_cause;
 use crate::cli::options::TestOptions;
 use crate::cli::{phases, supervisor};
+use crate::report::options::ReportOptions;
 use crate::report::render::{Destinations, Drafts};
 use crate::report::run_report::{FoundCause, RunReport, StoredDiagnosis};
 use crate::report::store::RunFolder;
@@ -24,35 +25,33 @@ pub(in crate::cli) fn complete<'a>(
     store: &mut RunFolder,
     on_report: &dyn Fn(&RunReport<'_>, &RunFolder),
 ) -> RunReport<'a> {
-    let mut drafts = Drafts::default();
+    let mut saver = ReportSaver { options: &options.report, drafts: Drafts::default(), on_report };
     let mut diagnosis = diagnose(test, judgement);
 
     let may_search = diagnosis.has_failed && test.config.virtual_time && !interrupts::is_raised();
     let cause = if may_search {
         // The search may take long, so the result is saved before it starts.
-        let stored = StoredDiagnosis::without_cause(test, judgement.verdict(), diagnosis.clone(), store);
-        let preliminary = RunReport::new(test, judgement, stored, &options.report, store);
-        save(&preliminary, options, &mut drafts, store, on_report);
+        saver.save_preliminary(test, judgement, &diagnosis, store);
         find_cause(options, test, judgement, &diagnosis.findings, store)
     } else {
         None
     };
+    phases::locate(test, &mut diagnosis, replay_policy(cause.as_ref()), store);
 
-    // Only the smallest test that shows the failure is replayed for its source lines.
-    let has_smaller_test = cause.as_ref().is_some_and(|cause| cause.minimal.is_some());
-    let replay = if has_smaller_test { ReplayPolicy::Never } else { ReplayPolicy::IfNeeded };
-    phases::locate(test, &mut diagnosis, replay, store);
-
-    let report = final_report(test, judgement, diagnosis, cause, options, store);
-    save(&report, options, &mut drafts, store, on_report);
-    // A stream cannot be rewritten, so it gets only the final version.
-    report.export(&options.report, Destinations::Streams, &mut drafts, store);
+    let report = record_cause_and_report(test, judgement, diagnosis, cause, options, store);
+    saver.save_final(&report, store);
     report
+}
+
+/// Decides whether the full test may be replayed for its source lines. Only the smallest failing test is replayed.
+fn replay_policy(cause: Option<&FoundCause>) -> ReplayPolicy {
+    let has_smaller_test = cause.is_some_and(|cause| cause.minimal.is_some());
+    if has_smaller_test { ReplayPolicy::Never } else { ReplayPolicy::IfNeeded }
 }
 
 /// Records the `cause` in `store` and in `judgement`, and returns the report. If a search has found no cause, the
 /// report explains why there is no regression test.
-fn final_report<'a>(
+fn record_cause_and_report<'a>(
     test: &'a FinishedTest<'a>,
     judgement: &'a mut Judgement,
     diagnosis: Diagnosis,
@@ -77,20 +76,41 @@ fn final_report<'a>(
     report
 }
 
-/// Writes the files for one version of the report, and tells the supervisor that they exist. Calls `on_report` both
-/// before and after writing.
-fn save(
-    report: &RunReport<'_>,
-    options: &TestOptions,
-    drafts: &mut Drafts,
-    store: &mut RunFolder,
-    on_report: &dyn Fn(&RunReport<'_>, &RunFolder),
-) {
-    // The first call lets the report be printed even if the process is forced to exit during the writes.
-    on_report(report, store);
-    report.export(&options.report, Destinations::Files, drafts, store);
-    report.write_files(store);
-    // The second call lets the printed report list the files that now exist.
-    on_report(report, store);
-    supervisor::results_are_saved();
+/// Saves the versions of a test's report, each in place of the one before.
+struct ReportSaver<'a> {
+    options: &'a ReportOptions,
+    drafts: Drafts,
+    on_report: &'a dyn Fn(&RunReport<'_>, &RunFolder),
+}
+
+impl ReportSaver<'_> {
+    /// Saves a report that has no cause yet.
+    fn save_preliminary(
+        &mut self,
+        test: &FinishedTest<'_>,
+        judgement: &Judgement,
+        diagnosis: &Diagnosis,
+        store: &mut RunFolder,
+    ) {
+        let stored = StoredDiagnosis::without_cause(test, judgement.verdict(), diagnosis.clone(), store);
+        let report = RunReport::new(test, judgement, stored, self.options, store);
+        self.save(&report, store);
+    }
+
+    /// Saves the last version. Streams get only this version, because they cannot be rewritten.
+    fn save_final(&mut self, report: &RunReport<'_>, store: &mut RunFolder) {
+        self.save(report, store);
+        report.export(self.options, Destinations::Streams, &mut self.drafts, store);
+    }
+
+    /// Writes the files for one version of the report, and tells the supervisor that they exist.
+    fn save(&mut self, report: &RunReport<'_>, store: &mut RunFolder) {
+        // The first call lets the report be printed even if the process is forced to exit during the writes.
+        (self.on_report)(report, store);
+        report.export(self.options, Destinations::Files, &mut self.drafts, store);
+        report.write_files(store);
+        // The second call lets the printed report list the files that now exist.
+        (self.on_report)(report, store);
+        supervisor::results_are_saved();
+    }
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_diagnosis::explain::file;
+use gossip_gloomers_simulator::runner::activity::Activity;
 use ruzstd::decoding::StreamingDecoder;
 
 use crate::report::cause;
@@ -18,8 +19,11 @@ const CONTEXT_BEFORE: usize = 60;
 /// The number of bytes of a line that are shown starting at the first difference.
 const CONTEXT_AFTER: usize = 120;
 
+/// The subfolder of a run that has the logs of its nodes.
+const LOGS: &str = "node-logs";
+
 /// The first difference between two runs.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FirstDifference {
     file: String,
     /// The line number, starting at 1.
@@ -30,55 +34,62 @@ pub(super) struct FirstDifference {
     is_only_in_logs: bool,
 }
 
-/// Compares the messages, histories, results, causes and logs in two run folders. Messages are compared first because a
-/// divergence appears there earliest.
+/// Compares the messages, histories, results, causes and logs in two run folders.
 pub(super) fn compare(folders: [&Path; 2]) -> io::Result<Option<FirstDifference>> {
-    let compressed = format!("history.edn{COMPRESSED}");
-    let mut files: Vec<_> =
-        [file::FILE_NAME, "history.edn", &compressed, "results.edn", cause::EXPLANATION].map(str::to_owned).to_vec();
-    let mut logs = BTreeSet::new();
-    for folder in folders {
-        for log in folder.join("node-logs").read_dir()? {
-            logs.insert(format!("node-logs/{}", log?.file_name().display()));
-        }
-    }
-    files.extend(logs);
-
+    let _activity = Activity::begin("comparing the two runs");
     let mut differences = Vec::new();
-    for file in files {
+    for file in compared_files(folders)? {
         let [first, second] = folders.map(|folder| read(&folder.join(&file)));
         differences.extend(first_difference(&file, &first?, &second?));
     }
-    Ok(most_telling(differences))
+    Ok(most_telling(&differences))
+}
+
+/// Lists the files to compare, relative to a run folder. The messages come first, because a divergence appears there
+/// earliest. The logs of either run come last.
+fn compared_files(folders: [&Path; 2]) -> io::Result<Vec<String>> {
+    let mut logs = BTreeSet::new();
+    for folder in folders {
+        for log in folder.join(LOGS).read_dir()? {
+            logs.insert(format!("{LOGS}/{}", log?.file_name().display()));
+        }
+    }
+
+    let compressed_history = format!("history.edn{COMPRESSED}");
+    let records = [file::FILE_NAME, "history.edn", &compressed_history, "results.edn", cause::EXPLANATION];
+    Ok(records.into_iter().map(str::to_owned).chain(logs).collect())
 }
 
 /// Picks the difference to report, which is usually the first. Returns `None` if there are no differences.
 ///
 /// The caller must list the node logs after all other files. So if the first difference is in a log, only logs differ.
-fn most_telling(differences: Vec<FirstDifference>) -> Option<FirstDifference> {
-    let is_in_log = |difference: &FirstDifference| difference.file.starts_with("node-logs/");
-    let mut differences = differences.into_iter();
-    let first = differences.next()?;
+fn most_telling(differences: &[FirstDifference]) -> Option<FirstDifference> {
+    let is_in_log = |difference: &FirstDifference| Path::new(&difference.file).starts_with(LOGS);
+    let first = differences.first()?;
 
     // Runs whose journals differ in the header diverged while the nodes were starting, which a log shows better.
     let is_in_journal_header = first.file == file::FILE_NAME && first.line == 1;
-    if is_in_journal_header && let Some(in_log) = differences.find(is_in_log) {
-        return Some(in_log);
+    if is_in_journal_header && let Some(in_log) = differences.iter().find(|it| is_in_log(it)) {
+        return Some(in_log.clone());
     }
-    Some(FirstDifference { is_only_in_logs: is_in_log(&first), ..first })
+    Some(FirstDifference { is_only_in_logs: is_in_log(first), ..first.clone() })
 }
 
 /// Reads a file and decompresses it if necessary. A missing file is treated as empty.
 fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let file = match File::open(path) {
+    let mut file = match File::open(path) {
+        Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        file => file?,
+        Err(error) => return Err(error),
     };
+
+    let is_compressed = path.extension().is_some_and(|ending| ending == COMPRESSED.trim_start_matches('.'));
     let mut contents = Vec::new();
-    if path.extension().is_some_and(|ending| ending == COMPRESSED.trim_start_matches('.')) {
-        StreamingDecoder::new(file).map_err(io::Error::other)?.read_to_end(&mut contents)?;
+    if is_compressed {
+        let mut decoder = StreamingDecoder::new(file).map_err(io::Error::other)?;
+        decoder.read_to_end(&mut contents)?;
     } else {
-        (&file).read_to_end(&mut contents)?;
+        file.read_to_end(&mut contents)?;
     }
     Ok(contents)
 }
@@ -162,7 +173,8 @@ mod tests {
         ] {
             let differ =
                 |(file, same): &(&str, &str)| first_difference(file, same.as_bytes(), format!("{same}x").as_bytes());
-            let shown = most_telling(files.iter().filter_map(differ).collect()).expect("a difference").to_string();
+            let differences: Vec<_> = files.iter().filter_map(differ).collect();
+            let shown = most_telling(&differences).expect("a difference").to_string();
             assert!(shown.starts_with(expected), "{shown}");
         }
     }

@@ -14,7 +14,7 @@ use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::judge::{Judgement, execute_until};
 use gossip_gloomers_simulator::runner::activity::Activity;
-use gossip_gloomers_simulator::runner::{HostResources, TestConfig, Watch};
+use gossip_gloomers_simulator::runner::{HostResources, Outcome, TestConfig, TestError, Watch};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use crate::cli::options::TestOptions;
@@ -54,16 +54,13 @@ pub(super) fn find_cause(
         return None;
     }
 
-    let limits = if test.outcome.has_confirmed_flood() {
-        Limits::for_flood(options.experiments, default_threads())
-    } else {
-        Limits::for_cause(options.experiments, default_threads(), test.outcome.work)
-    };
+    let limits = search_limits(options, &test.outcome);
     let shrunk = search(options, test, judgement, findings, limits)?;
 
     let is_smaller_test = shrunk.is_reduced && shrunk.minimal.config != options.config;
     let minimal = if is_smaller_test {
-        Some(diagnose_minimal_test(&shrunk.minimal.config, &options.report, store)?)
+        let diagnosis = diagnose_minimal_test(&shrunk.minimal.config, &options.report, store)?;
+        Some(diagnosis)
     } else {
         None
     };
@@ -72,6 +69,14 @@ pub(super) fn find_cause(
     let regression =
         regression::make(test.config, test.outcome.work, &shrunk, None, options.experiments, &interrupts::is_raised);
     Some(FoundCause { shrunk, regression, doubled_runs: limits.doubled_runs(), minimal })
+}
+
+fn search_limits(options: &TestOptions, outcome: &Outcome) -> Limits {
+    if outcome.has_confirmed_flood() {
+        Limits::for_flood(options.experiments, default_threads())
+    } else {
+        Limits::for_cause(options.experiments, default_threads(), outcome.work)
+    }
 }
 
 /// Runs and diagnoses the minimal test, and stores it in a subfolder of the run's folder. If the test does not fail
@@ -90,27 +95,28 @@ fn diagnose_minimal_test(
 
     let minimal_options = ReportOptions { check_timeout: options.check_timeout, ..ReportOptions::default() };
     let mut folder = store.nested(MINIMAL_TEST);
-    if let Some(diagnosis) = run_and_explain(config, &minimal_options, &mut folder) {
-        for error in folder.write_errors() {
-            store.record_error(error.clone());
-        }
-        return Some(diagnosis);
-    }
+    let Some(diagnosis) = run_and_explain(config, &minimal_options, &mut folder) else {
+        remove_minimal_test(folder, store);
+        return if interrupts::is_raised() { Some(MinimalDiagnosis::default()) } else { None };
+    };
 
+    for error in folder.write_errors() {
+        store.record_error(error.clone());
+    }
+    Some(diagnosis)
+}
+
+/// Removes the `folder` of the minimal test from the run's `store`, as far as possible.
+fn remove_minimal_test(folder: RunFolder, store: &RunFolder) {
     // Dropping the folder waits for the thread that writes the journal, which must end before the files are removed.
     drop(folder);
     std::fs::remove_dir_all(store.path(MINIMAL_TEST)).ok();
-    if interrupts::is_raised() { Some(MinimalDiagnosis::default()) } else { None }
 }
 
 /// Takes the minimal test through its phases in `folder`. Returns its findings and its trace, or `None` if it cannot
 /// run, passes or is interrupted.
 fn run_and_explain(config: &TestConfig, options: &ReportOptions, folder: &mut RunFolder) -> Option<MinimalDiagnosis> {
-    let activity = Activity::begin("running the minimal test");
-    let host = HostResources { logs: Some(folder.node_logs()), ..HostResources::default() };
-    let outcome = execute_until(config, &host, &mut UntilInterrupted, &|kind, _| config.ends_at(kind)).ok()?;
-    drop(activity);
-
+    let outcome = run_minimal_test(config, folder).ok()?;
     let test = phases::record(config, outcome, folder);
     let judgement = phases::judge(&test, options);
     let mut diagnosis = diagnose(&test, &judgement);
@@ -126,6 +132,13 @@ fn run_and_explain(config: &TestConfig, options: &ReportOptions, folder: &mut Ru
     Some(MinimalDiagnosis { findings: report.findings, trace })
 }
 
+/// Runs the minimal test, with the nodes' logs in `folder`.
+fn run_minimal_test(config: &TestConfig, folder: &RunFolder) -> Result<Outcome, TestError> {
+    let _activity = Activity::begin("running the minimal test");
+    let host = HostResources { logs: Some(folder.node_logs()), ..HostResources::default() };
+    execute_until(config, &host, &mut UntilInterrupted, &|kind, _| config.ends_at(kind))
+}
+
 /// Shrinks a failed test within `limits`, and shows the progress. Returns `None` if no plan reproduces the failure.
 fn search(
     options: &TestOptions,
@@ -136,8 +149,8 @@ fn search(
 ) -> Option<Shrunk> {
     // The tracer relies on every thread blocking SIGCHLD.
     block_sigchld();
-    let bar = bar(options);
-    let _activity = Activity::begin("searching for the cause").shown_by(progress(bar.clone(), findings));
+    let bar = create_bar(options);
+    let _activity = Activity::begin("searching for the cause").shown_by(status_printer(bar.clone(), findings));
 
     let settings = Settings {
         limits,
@@ -156,13 +169,15 @@ fn search(
 /// Returns the callback that receives the status lines of a long search. It prints them only if `bar` is hidden.
 ///
 /// Its first call also prints a preview of the first finding, which the user can read while the search goes on.
-fn progress(bar: ProgressBar, findings: &Findings) -> impl Fn(&str) + Send + use<> {
+fn status_printer(bar: ProgressBar, findings: &Findings) -> impl Fn(&str) + Send + use<> {
     let preview = findings.first().map(|it| it.lines(MAX_PREVIEW_LINES)).unwrap_or_default();
+    let print_preview = move || {
+        print_lines(&mut terminal::Stderr::default(), stderr_screen(), &preview).ok();
+    };
+
     let preview_shown = Once::new();
     move |line| {
-        preview_shown.call_once(|| {
-            bar.suspend(|| print_lines(&mut terminal::Stderr::default(), stderr_screen(), &preview).ok());
-        });
+        preview_shown.call_once(|| bar.suspend(&print_preview));
         if bar.is_hidden() {
             warn(line);
         }
@@ -170,7 +185,7 @@ fn progress(bar: ProgressBar, findings: &Findings) -> impl Fn(&str) + Send + use
 }
 
 /// Creates the progress bar, which is hidden unless stderr is a terminal.
-fn bar(options: &TestOptions) -> ProgressBar {
+fn create_bar(options: &TestOptions) -> ProgressBar {
     let is_shown = !options.quiet && io::stderr().is_terminal();
     let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
     let style = ProgressStyle::with_template("{bar:30} {percent:>3}% searching for the cause (Ctrl-C to skip)");

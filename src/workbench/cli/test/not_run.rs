@@ -10,7 +10,7 @@ use gossip_gloomers_simulator::cluster::Halt;
 use gossip_gloomers_simulator::cluster::crash_output::excerpt;
 use gossip_gloomers_simulator::judge::Judgement;
 use gossip_gloomers_simulator::runner::activity::Activity;
-use gossip_gloomers_simulator::runner::{TestError, culprit};
+use gossip_gloomers_simulator::runner::{TestConfig, TestError, culprit};
 
 use crate::cli::Output;
 use crate::cli::options::TestOptions;
@@ -21,38 +21,41 @@ use crate::report::store::{ERROR, RunFolder};
 /// Stores and reports the error that kept a test from running. Returns the exit status.
 pub(super) fn report_error(
     options: &TestOptions,
-    failure: &TestError,
+    error: &TestError,
     store: &mut RunFolder,
     output: &mut Output<'_>,
 ) -> io::Result<u8> {
-    if matches!(failure, TestError::Halt(Halt::Interrupted)) {
+    if matches!(error, TestError::Halt(Halt::Interrupted)) {
         report_aborted(options, "Interrupted. All nodes have been stopped.", output)?;
         return Ok(INTERRUPTED);
     }
 
     let TestOptions { config, report, .. } = options;
-    store.write(ERROR, |file| writeln!(file, "{failure}"));
-    let activity = Activity::begin("replaying the test to find source lines");
-    let places: Vec<_> = Locations::of_error(config, failure).lines().collect();
-    drop(activity);
+    store.write(ERROR, |file| writeln!(file, "{error}"));
+    let places = find_source_places(config, error);
 
-    let details = details(failure, &places);
-    let signature = Judgement::of_error(failure).failure().map(|it| it.signature);
-    let aborted =
-        AbortedTest { config, reason: &failure.to_string(), signature: signature.as_ref(), details: &details };
+    let details = details(error, &places);
+    let signature = Judgement::of_error(error).failure().map(|it| it.signature);
+    let aborted = AbortedTest { config, reason: &error.to_string(), signature: signature.as_ref(), details: &details };
     aborted.write_files(report);
     if report.json {
         writeln!(output.writer, "{}", aborted.to_json())?;
     } else {
-        print_failure(failure, &places, store, output)?;
+        print_error(error, &places, store, output)?;
     }
     Ok(BROKEN)
 }
 
+/// Replays a test, and describes the places in the program's source code that relate to the `error`.
+fn find_source_places(config: &TestConfig, error: &TestError) -> Vec<String> {
+    let _activity = Activity::begin("replaying the test to find source lines");
+    Locations::of_error(config, error).lines().collect()
+}
+
 /// Returns the lines for the report files: the stderr output of the node at fault, and the `places` in its source code.
-fn details(failure: &TestError, places: &[String]) -> Vec<String> {
+fn details(error: &TestError, places: &[String]) -> Vec<String> {
     let mut lines = Vec::new();
-    if let Some((node, output_tail)) = culprit(failure)
+    if let Some((node, output_tail)) = culprit(error)
         && !output_tail.stderr.is_empty()
     {
         lines.push(format!("{} wrote to stderr:", one_line(node)));
@@ -69,18 +72,12 @@ pub(super) fn report_aborted(options: &TestOptions, reason: &str, output: &mut O
     if options.report.json { writeln!(output.writer, "{}", aborted.to_json()) } else { output.print(reason) }
 }
 
-/// Prints why a test could not be run, followed by the stderr output of the node that caused the failure and the
+/// Prints why a test could not be run, followed by the stderr output of the node that caused the error and the
 /// `places` in its source code.
-fn print_failure(failure: &TestError, places: &[String], store: &RunFolder, output: &mut Output<'_>) -> io::Result<()> {
-    output.print(format_args!("The test could not be run: {failure}"))?;
-    if let Some((node, output_tail)) = culprit(failure) {
-        let lines = excerpt(&output_tail.stderr);
-        if !lines.is_empty() {
-            output.print(format_args!("{node} wrote to stderr:"))?;
-        }
-        for line in lines {
-            write_line(output.writer, format_args!("    {line}"))?;
-        }
+fn print_error(error: &TestError, places: &[String], store: &RunFolder, output: &mut Output<'_>) -> io::Result<()> {
+    output.print(format_args!("The test could not be run: {error}"))?;
+    if let Some((node, output_tail)) = culprit(error) {
+        print_stderr_excerpt(node, &output_tail.stderr, output)?;
     }
     for place in places {
         write_line(output.writer, one_line(place))?;
@@ -89,6 +86,18 @@ fn print_failure(failure: &TestError, places: &[String], store: &RunFolder, outp
     let logs = store.node_logs();
     if has_nonempty_file(&logs) {
         output.print(format_args!("The nodes' full stderr output is in {}", logs.display()))?;
+    }
+    Ok(())
+}
+
+/// Prints an excerpt of a node's stderr output under a heading, unless the excerpt is empty.
+fn print_stderr_excerpt(node: &str, stderr: &[String], output: &mut Output<'_>) -> io::Result<()> {
+    let lines = excerpt(stderr);
+    if !lines.is_empty() {
+        output.print(format_args!("{node} wrote to stderr:"))?;
+    }
+    for line in lines {
+        write_line(output.writer, format_args!("    {line}"))?;
     }
     Ok(())
 }

@@ -13,23 +13,23 @@ use crate::cli::output::warn;
 const MIB: u64 = 1 << 20;
 
 /// Writes the plan of a test to `path`, and tells the user how to replay it.
-pub(super) fn save(FinishedTest { config, outcome, .. }: &FinishedTest<'_>, path: &Path) {
-    let plan = FinishedRun { config, outcome }.to_plan(Messages::InPeriods);
-    let command = plan.command(Some(path)).to_string();
-    let command = one_line(&command);
-    let text = format!("# {command}\n\n{}", plan.scenario.to_toml());
+pub(super) fn save(test: &FinishedTest<'_>, path: &Path) {
+    let toml = plan_text(test, path);
+    let is_too_large = toml.len() as u64 > MAX_BYTES;
+    let file = path.display();
+    let message = match fs::write(path, &toml) {
+        Ok(()) if is_too_large => {
+            format!("Saved the plan to {file}, but --scenario reads at most {} MiB.", MAX_BYTES / MIB)
+        }
+        Ok(()) => format!("Saved the plan to {file}. Its first line is the command that replays it."),
+        Err(error) => format!("Cannot save the plan to {file}: {error}"),
+    };
+    warn(message);
+}
 
-    match fs::write(path, &text) {
-        Ok(()) if text.len() as u64 > MAX_BYTES => {
-            warn(format_args!(
-                "Saved the plan to {}, but --scenario reads at most {} MiB.",
-                path.display(),
-                MAX_BYTES / MIB
-            ));
-        }
-        Ok(()) => {
-            warn(format_args!("Saved the plan to {}. Its first line is the command that replays it.", path.display()));
-        }
-        Err(error) => warn(format_args!("Cannot save the plan to {}: {error}", path.display())),
-    }
+/// Returns the plan of a test as TOML, below a comment with the command that replays the plan from `path`.
+fn plan_text(test: &FinishedTest<'_>, path: &Path) -> String {
+    let plan = FinishedRun { config: test.config, outcome: &test.outcome }.to_plan(Messages::InPeriods);
+    let command = plan.command(Some(path)).to_string();
+    format!("# {}\n\n{}", one_line(&command), plan.scenario.to_toml())
 }

@@ -1,0 +1,74 @@
+//! Prints the report of a swarm, and writes it as JSON, Markdown and `JUnit` XML.
+
+use std::path::Path;
+use std::{fs, io};
+
+use crate::cli::Output;
+use crate::cli::options::ReportFiles;
+use crate::cli::output::warn;
+use crate::exit_status::{BROKEN, status_of};
+use crate::report::{junit, markdown, store};
+use crate::swarm::SwarmReport;
+
+#[derive(Clone, Copy)]
+enum SwarmFileFormat {
+    Json,
+    Markdown,
+    Junit,
+}
+
+/// Prints a report, writes it to the requested files, and returns the exit status.
+pub(super) fn deliver(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<u8> {
+    share_replay_files(report, output.store);
+    write!(output.writer, "{report}")?;
+
+    let mut status = status_of(report.verdict());
+    for format in [SwarmFileFormat::Json, SwarmFileFormat::Markdown, SwarmFileFormat::Junit] {
+        let write_error = write_file(report, format, files)?;
+        if let Some(message) = write_error {
+            output.print(message)?;
+            status = BROKEN;
+        }
+    }
+    Ok(status)
+}
+
+/// Stores the files that the report's commands refer to.
+fn share_replay_files(report: &SwarmReport, store_root: &Path) {
+    for (name, text) in report.files() {
+        store::share(store_root, name, text).unwrap_or_else(warn);
+    }
+}
+
+/// Replaces the JSON report of an earlier swarm, which `swarm merge` would take for this one's. Returns a message if
+/// the file cannot be written.
+pub(super) fn replace_old_report(at_start: &SwarmReport, files: &ReportFiles) -> serde_json::Result<Option<String>> {
+    let Some(path) = &files.json.json_file else { return Ok(None) };
+    // A pipe or a device keeps no report.
+    let is_stream = path.exists() && !path.is_file() && !path.is_dir();
+    if is_stream { Ok(None) } else { write_file(at_start, SwarmFileFormat::Json, files) }
+}
+
+/// Writes a report in one format, if `files` asks for that format. Returns a message if the file cannot be written.
+fn write_file(
+    report: &SwarmReport,
+    format: SwarmFileFormat,
+    files: &ReportFiles,
+) -> serde_json::Result<Option<String>> {
+    match format {
+        SwarmFileFormat::Json => {
+            let Some(path) = &files.json.json_file else { return Ok(None) };
+            let json = serde_json::to_vec_pretty(report)?;
+            Ok(fs::write(path, json).err().map(|error| cannot_write(path, &error)))
+        }
+        SwarmFileFormat::Markdown => {
+            let Some(path) = &files.markdown_file else { return Ok(None) };
+            Ok(markdown::append(path, &report.to_markdown()).err().map(|error| cannot_write(path, &error)))
+        }
+        SwarmFileFormat::Junit => Ok(junit::write(&[report.to_suite()], files.junit.as_deref())),
+    }
+}
+
+pub(super) fn cannot_write(path: &Path, error: &io::Error) -> String {
+    format!("Cannot write {}: {error}", path.display())
+}
