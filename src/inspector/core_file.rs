@@ -9,7 +9,7 @@ use object::elf::{self, FileHeader64, Ident, NoteHeader64, ProgramHeader64};
 use object::pod::{bytes_of, bytes_of_slice};
 use object::{LittleEndian, U16, U32, U64};
 
-use crate::process::{Mapping, Process};
+use crate::process::{Mapping, Process, chunks};
 use crate::unexpected;
 
 /// The alignment of the segments, and the unit of the offsets in the note that lists the mapped files.
@@ -26,13 +26,13 @@ const SEGMENT_HEADER_SIZE: usize = size_of::<ProgramHeader64<LittleEndian>>();
 const NOTE_ALIGNMENT: usize = 4;
 
 /// The offsets of `pr_pid` and `pr_reg` in the kernel's `struct elf_prstatus`.
-const PRSTATUS_PID: usize = 32;
-const PRSTATUS_REGISTERS: usize = 112;
+const PRSTATUS_PID_OFFSET: usize = 32;
+const PRSTATUS_REGISTERS_OFFSET: usize = 112;
 /// The size of `pr_fpvalid` and the padding, which follow the registers in `struct elf_prstatus`.
 const PRSTATUS_TAIL_SIZE: usize = 8;
 /// The offsets of `pr_pid` and `pr_fname` in the kernel's `struct elf_prpsinfo`, and the size of the structure.
-const PRPSINFO_PID: usize = 24;
-const PRPSINFO_NAME: usize = 40;
+const PRPSINFO_PID_OFFSET: usize = 24;
+const PRPSINFO_NAME_OFFSET: usize = 40;
 const PRPSINFO_SIZE: usize = 136;
 /// The size of `elf_prpsinfo.pr_fname` without its terminating zero.
 const MAX_NAME_LENGTH: usize = 15;
@@ -41,25 +41,51 @@ const MAX_NAME_LENGTH: usize = 15;
 /// `threads` has the ID and the registers of each thread.
 pub(crate) fn write(process: &Process, threads: &[(i32, &[u64])], file: &File) -> io::Result<()> {
     let notes = notes(process, threads)?;
-    // Each mapping has a segment, and the notes have another.
-    let segment_count = process.mappings.len() + 1;
-    let notes_start = (FILE_HEADER_SIZE + segment_count * SEGMENT_HEADER_SIZE) as u64;
-    let notes_end = notes_start + notes.len() as u64;
-    let mut segments = vec![segment_header(notes_start..notes_end, Segment::Notes)];
+    let layout = FileLayout::new(&process.mappings, notes.len());
 
-    let mut file_size = notes_end.next_multiple_of(PAGE);
-    for mapping in &process.mappings {
-        let size = stored_size(mapping);
-        segments.push(segment_header(file_size..file_size + size, Segment::Memory(mapping)));
-        copy(process, mapping.addresses.start, size, file, file_size)?;
-        file_size += size;
+    for (mapping, in_file) in &layout.memory {
+        copy_mapping(process, mapping, file, in_file.start)?;
+    }
+    file.write_all_at(&[layout.headers()?, notes].concat(), 0)?;
+    // Zeros were skipped, so the file may still be too short.
+    file.set_len(layout.size)
+}
+
+/// The bytes of a core file that each segment takes.
+struct FileLayout<'a> {
+    notes: Range<u64>,
+    memory: Vec<(&'a Mapping, Range<u64>)>,
+    /// The size of the whole file.
+    size: u64,
+}
+
+impl<'a> FileLayout<'a> {
+    /// Places the notes directly after the headers, and the memory from the next page on.
+    fn new(mappings: &'a [Mapping], notes_size: usize) -> Self {
+        // Each mapping has a segment, and the notes have another.
+        let segment_count = mappings.len() + 1;
+        let headers_size = (FILE_HEADER_SIZE + segment_count * SEGMENT_HEADER_SIZE) as u64;
+        let notes = headers_size..headers_size + notes_size as u64;
+
+        let mut memory = Vec::new();
+        let mut position = notes.end.next_multiple_of(PAGE);
+        for mapping in mappings {
+            let end = position + stored_size(mapping);
+            memory.push((mapping, position..end));
+            position = end;
+        }
+        Self { notes, memory, size: position }
     }
 
-    let segment_count = u16::try_from(segment_count).map_err(|_| unexpected("the process has too many mappings"))?;
-    let header = file_header(segment_count);
-    file.write_all_at(&[bytes_of(&header), bytes_of_slice(&segments), &notes].concat(), 0)?;
-    // Zeros were skipped, so the file may still be too short.
-    file.set_len(file_size)
+    /// Encodes the ELF header, followed by the headers of the segments.
+    fn headers(&self) -> io::Result<Vec<u8>> {
+        let mut segments = vec![segment_header(&self.notes, Segment::Notes)];
+        for (mapping, in_file) in &self.memory {
+            segments.push(segment_header(in_file, Segment::Memory(mapping)));
+        }
+        let count = u16::try_from(segments.len()).map_err(|_| unexpected("the process has too many mappings"))?;
+        Ok([bytes_of(&file_header(count)), bytes_of_slice(&segments)].concat())
+    }
 }
 
 /// Returns how many bytes of a mapping are written. Debuggers read code from the program's files.
@@ -69,18 +95,18 @@ fn stored_size(mapping: &Mapping) -> u64 {
     if mapping.is_readable && !is_code && size <= MAX_MAPPING_BYTES { size } else { 0 }
 }
 
-/// Copies memory to the file at `position`. Memory that cannot be read, such as the kernel's own pages, stays zero.
-fn copy(process: &Process, address: u64, size: u64, file: &File, position: u64) -> io::Result<()> {
+/// Copies a mapping to the file at `position`. Memory that cannot be read, such as the kernel's own pages, stays zero.
+fn copy_mapping(process: &Process, mapping: &Mapping, file: &File, position: u64) -> io::Result<()> {
     let mut buffer = vec![0; CHUNK];
     let zeros = vec![0; CHUNK];
-    for offset in (0..size).step_by(CHUNK) {
-        let remaining = usize::try_from(size - offset).unwrap_or(usize::MAX);
-        let chunk = &mut buffer[..remaining.min(CHUNK)];
+    for (offset, length) in chunks(0..stored_size(mapping), CHUNK) {
+        let chunk = &mut buffer[..length];
         chunk.fill(0);
-        // The end of a mapping may lie beyond the end of its file. The bytes before that are still read.
-        process.read_into(address + offset, chunk).ok();
-        // A chunk of zeros becomes a hole in the file.
-        if *chunk != zeros[..chunk.len()] {
+        // The read fails if the mapping extends beyond the end of its file, but still fills in the bytes before that.
+        process.read_into(mapping.addresses.start + offset, chunk).ok();
+
+        let is_hole = *chunk == zeros[..length];
+        if !is_hole {
             file.write_all_at(chunk, position + offset)?;
         }
     }
@@ -94,9 +120,10 @@ fn notes(process: &Process, threads: &[(i32, &[u64])]) -> io::Result<Vec<u8>> {
         notes.extend(note(elf::NT_PRSTATUS, &thread_status(*id, registers)));
     }
 
-    // The main thread is the oldest, so it has the lowest ID, and that is also the ID of the process.
+    // The process ID that the program sees is that of its main thread, which is the oldest and so has the lowest ID.
     let pid = threads.iter().map(|(id, _)| *id).min().unwrap_or_default();
-    notes.extend(note(elf::NT_PRPSINFO, &process_info(pid, process.executable()?.file_name())));
+    let program_name = process.executable()?.file_name();
+    notes.extend(note(elf::NT_PRPSINFO, &process_info(pid, program_name)));
     notes.extend(note(elf::NT_AUXV, &process.auxiliary_vector()?));
     notes.extend(note(elf::NT_FILE, &mapped_files(process)));
     Ok(notes)
@@ -104,8 +131,8 @@ fn notes(process: &Process, threads: &[(i32, &[u64])]) -> io::Result<Vec<u8>> {
 
 /// Encodes a `struct elf_prstatus` in which only the thread's ID and registers are set.
 fn thread_status(id: i32, registers: &[u64]) -> Vec<u8> {
-    let mut status = vec![0; PRSTATUS_REGISTERS];
-    set_field(&mut status, PRSTATUS_PID, &id.to_le_bytes());
+    let mut status = vec![0; PRSTATUS_REGISTERS_OFFSET];
+    set_field(&mut status, PRSTATUS_PID_OFFSET, &id.to_le_bytes());
     push_words(&mut status, registers);
     status.extend([0; PRSTATUS_TAIL_SIZE]);
     status
@@ -115,8 +142,8 @@ fn thread_status(id: i32, registers: &[u64]) -> Vec<u8> {
 fn process_info(pid: i32, name: &str) -> [u8; PRPSINFO_SIZE] {
     let short_name = &name.as_bytes()[..name.len().min(MAX_NAME_LENGTH)];
     let mut info = [0; PRPSINFO_SIZE];
-    set_field(&mut info, PRPSINFO_PID, &pid.to_le_bytes());
-    set_field(&mut info, PRPSINFO_NAME, short_name);
+    set_field(&mut info, PRPSINFO_PID_OFFSET, &pid.to_le_bytes());
+    set_field(&mut info, PRPSINFO_NAME_OFFSET, short_name);
     info
 }
 
@@ -165,7 +192,7 @@ enum Segment<'a> {
 }
 
 /// Returns the header of a segment that takes the bytes `in_file` of the core file.
-fn segment_header(in_file: Range<u64>, segment: Segment<'_>) -> ProgramHeader64<LittleEndian> {
+fn segment_header(in_file: &Range<u64>, segment: Segment<'_>) -> ProgramHeader64<LittleEndian> {
     let (kind, flags, in_memory, alignment) = match segment {
         Segment::Notes => (elf::PT_NOTE, 0, 0..0, NOTE_ALIGNMENT as u64),
         Segment::Memory(mapping) => (elf::PT_LOAD, permission_flags(mapping), mapping.addresses.clone(), PAGE),

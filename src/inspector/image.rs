@@ -3,7 +3,9 @@
 use std::any::Any;
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeSet, HashMap};
+use std::convert::Infallible;
 use std::io::{self, Read as _};
+use std::path::Path;
 use std::rc::Rc;
 
 use flate2::read::ZlibDecoder;
@@ -13,7 +15,7 @@ use object::{CompressionFormat, Object as _, ObjectSection as _, ObjectSegment a
 
 use crate::process::{Mapping, Process};
 use crate::unwind_tables::{Section, UnwindTables};
-use crate::{Frame, Stack, unexpected};
+use crate::{Frame, Stack, native_sources, unexpected};
 
 type Elf<'a> = ElfFile64<'a, object::NativeEndian>;
 type ElfSection<'data, 'file> = ElfSection64<'data, 'file, object::NativeEndian>;
@@ -40,6 +42,26 @@ pub(crate) struct DebugInfo {
     lines: addr2line::Context<Section>,
 }
 
+impl DebugInfo {
+    /// Returns the working directories in which the compiler has built the program's units.
+    fn compilation_directories(&self) -> gimli::Result<BTreeSet<String>> {
+        let mut directories = BTreeSet::new();
+        let mut headers = self.dwarf.units();
+        while let Some(header) = headers.next()? {
+            if let Some(directory) = self.dwarf.unit(header)?.comp_dir {
+                directories.insert(String::from_utf8_lossy(&directory).into_owned());
+            }
+        }
+        Ok(directories)
+    }
+}
+
+/// A row of the line table.
+struct LineRow<'a> {
+    linked_address: u64,
+    file: Option<&'a str>,
+}
+
 /// An ELF file. Its parts are parsed when they are first needed.
 pub(crate) struct Image {
     bytes: Vec<u8>,
@@ -51,8 +73,8 @@ pub(crate) struct Image {
     has_own_code: OnceCell<bool>,
     full_paths: RefCell<HashMap<String, Rc<str>>>,
     frames: RefCell<HashMap<u64, Rc<[Frame]>>>,
-    /// The layout of the language runtime's structures, which the module for that language reads once.
-    pub(crate) runtime_layout: OnceCell<Box<dyn Any>>,
+    /// The type is erased, because the module that defines it depends on this one.
+    runtime_layout: OnceCell<Box<dyn Any>>,
 }
 
 impl std::fmt::Debug for Image {
@@ -103,67 +125,80 @@ impl Image {
         })
     }
 
+    /// Returns the layout of the language runtime's structures, which `read` supplies at the first call. Panics if a
+    /// later call asks for another type.
+    pub(crate) fn runtime_layout<T: Any>(&self, read: impl FnOnce() -> T) -> &T {
+        let layout = self.runtime_layout.get_or_init(|| Box::new(read()));
+        layout.downcast_ref().expect("an image has one runtime")
+    }
+
     pub(crate) fn debug_info(&self) -> Option<&DebugInfo> {
         self.debug_info.get_or_init(|| self.parse_debug_info()).as_ref()
     }
 
     /// Returns `None` if the debug information is unreadable or has no compilation unit.
     fn parse_debug_info(&self) -> Option<DebugInfo> {
-        let sections = gimli::DwarfSections::load(|id| gimli::Result::Ok(self.section(id))).ok()?;
-        let dwarf = sections.borrow(Clone::clone);
+        let Ok(sections) = gimli::DwarfSections::load(|id| Ok::<_, Infallible>(self.section(id)));
+        let dwarf = sections.borrow(Section::clone);
         let has_units = matches!(dwarf.units().next(), Ok(Some(_)));
         if !has_units {
             return None;
         }
-        let lines = addr2line::Context::from_dwarf(sections.borrow(Clone::clone)).ok()?;
+        // The context needs a `Dwarf` of its own. Cloned sections share their bytes.
+        let lines = addr2line::Context::from_dwarf(sections.borrow(Section::clone)).ok()?;
         Some(DebugInfo { dwarf, lines })
     }
 
     /// Returns whether any source file in the debug information is the program's own. A Rust program that was built
     /// without debug information may still have that of the standard library.
-    pub(crate) fn has_own_code(&self, is_own: fn(&str) -> bool) -> bool {
+    pub(crate) fn has_own_code(&self) -> bool {
         *self.has_own_code.get_or_init(|| {
             let Some(info) = self.debug_info() else { return false };
             let Ok(mut rows) = info.lines.find_location_range(0, u64::MAX) else { return false };
-            rows.any(|(_, _, location)| location.file.is_some_and(is_own))
+            rows.any(|(_, _, location)| location.file.is_some_and(native_sources::is_own))
         })
     }
 
     /// Completes the path of a source file that is relative to the compiler's working directory. The path is unchanged
-    /// unless exactly one such directory in the debug information has the file and is accepted by `is_own`.
-    pub(crate) fn full_path(&self, path: &str, is_own: fn(&str) -> bool) -> Rc<str> {
+    /// unless exactly one such directory in the debug information has the file, not counting those of libraries.
+    pub(crate) fn full_path(&self, path: &str) -> Rc<str> {
         let mut cache = self.full_paths.borrow_mut();
         let full_path = cache
             .entry(path.to_owned())
-            .or_insert_with(|| self.find_source_file(path, is_own).as_deref().unwrap_or(path).into());
+            .or_insert_with(|| self.find_source_file(path).as_deref().unwrap_or(path).into());
         Rc::clone(full_path)
     }
 
     /// Looks for a relative path in the directory of each compilation unit. Returns the full path if exactly one such
-    /// file exists and is accepted by `is_own`.
-    fn find_source_file(&self, path: &str, is_own: fn(&str) -> bool) -> Option<String> {
+    /// file exists outside of libraries.
+    fn find_source_file(&self, path: &str) -> Option<String> {
         if path.starts_with('/') {
             return None;
         }
 
-        let dwarf = &self.debug_info()?.dwarf;
-        let mut candidates = BTreeSet::new();
-        let mut headers = dwarf.units();
-        while let Some(header) = headers.next().ok()? {
-            let Some(folder) = dwarf.unit(header).ok()?.comp_dir else { continue };
-            candidates.insert(format!("{}/{path}", String::from_utf8_lossy(&folder)));
-        }
-
-        candidates.retain(|candidate| is_own(candidate) && std::path::Path::new(candidate).is_file());
-        if candidates.len() == 1 { candidates.pop_first() } else { None }
+        let directories = self.debug_info()?.compilation_directories().ok()?;
+        let mut files: Vec<_> = directories
+            .iter()
+            .map(|directory| format!("{directory}/{path}"))
+            .filter(|file| native_sources::is_own(file) && Path::new(file).is_file())
+            .collect();
+        if files.len() == 1 { files.pop() } else { None }
     }
 
-    /// Returns the linked address and the source file of each row of the line table that describes `.text`.
-    fn line_rows(&self) -> Option<Vec<(u64, Option<&str>)>> {
+    /// Returns the linked address of the first defined symbol whose name matches.
+    fn find_symbol(&self, is_match: impl Fn(&str) -> bool) -> Option<u64> {
+        let elf = self.elf();
+        let mut symbols = elf.dynamic_symbols().chain(elf.symbols());
+        let symbol = symbols.find(|symbol| symbol.is_definition() && symbol.name().is_ok_and(&is_match))?;
+        Some(symbol.address())
+    }
+
+    /// Returns the rows of the line table that describe `.text`.
+    fn line_rows(&self) -> Option<Vec<LineRow<'_>>> {
         let elf = self.elf();
         let text = elf.section_by_name(".text")?;
         let rows = self.debug_info()?.lines.find_location_range(text.address(), text.address() + text.size()).ok()?;
-        Some(rows.map(|(address, _, location)| (address, location.file)).collect())
+        Some(rows.map(|(linked_address, _, location)| LineRow { linked_address, file: location.file }).collect())
     }
 
     /// Returns the calls at a linked address, innermost first. There are several if functions were inlined.
@@ -194,25 +229,34 @@ impl Image {
 pub(crate) struct Loaded {
     pub(crate) image: Rc<Image>,
     /// The difference between addresses in the process and linked addresses.
-    pub(crate) bias: u64,
+    bias: u64,
 }
 
 impl Loaded {
+    /// Converts an address in the process to a linked address.
+    pub(crate) fn linked_address(&self, process_address: u64) -> u64 {
+        process_address.wrapping_sub(self.bias)
+    }
+
+    /// Converts a linked address to an address in the process.
+    fn process_address(&self, linked_address: u64) -> u64 {
+        linked_address.wrapping_add(self.bias)
+    }
+
     /// Returns the address in the process of each row of the line table, with those of its frames that `is_own`
-    /// accepts. Rows without such frames are left out.
-    pub(crate) fn lines(&self, is_own: impl Fn(&Frame) -> bool) -> Vec<(u64, Stack)> {
-        let Some(rows) = self.image.line_rows() else { return Vec::new() };
-
-        // Looking up frames is slow, so skip the libraries before and after the program's own code. The rows in between
-        // are all needed, because a line may consist of nothing but an inlined call to a library.
-        let Some(first) = rows.iter().position(|(_, file)| may_be_own(*file, &is_own)) else { return Vec::new() };
-        let last = rows.iter().rposition(|(_, file)| may_be_own(*file, &is_own)).unwrap_or(first);
-
+    /// accepts. Rows without such frames are left out. `may_be_own` must accept the source file of every such frame.
+    pub(crate) fn own_lines(
+        &self,
+        may_be_own: impl Fn(&str) -> bool,
+        is_own: impl Fn(&Frame) -> bool,
+    ) -> Vec<(u64, Stack)> {
+        let rows = self.image.line_rows().unwrap_or_default();
         let mut lines = Vec::new();
-        for (address, _) in &rows[first..=last] {
-            let frames: Stack = self.image.frames(*address).iter().filter(|frame| is_own(frame)).cloned().collect();
-            if !frames.is_empty() {
-                lines.push((address.wrapping_add(self.bias), frames));
+        for row in trim_libraries(&rows, may_be_own) {
+            let frames = self.image.frames(row.linked_address);
+            let own_frames: Stack = frames.iter().filter(|frame| is_own(frame)).cloned().collect();
+            if !own_frames.is_empty() {
+                lines.push((self.process_address(row.linked_address), own_frames));
             }
         }
         lines
@@ -220,31 +264,30 @@ impl Loaded {
 
     /// Returns the address of a symbol in the process.
     pub(crate) fn symbol(&self, name: &'static str) -> Option<u64> {
-        self.find_symbol(name, |symbol| symbol == name)
+        self.cached_symbol(name, |symbol| symbol == name)
     }
 
     /// Like [`symbol`](Self::symbol), for a Rust item, whose symbol also has its path and a hash.
     pub(crate) fn rust_symbol(&self, name: &'static str) -> Option<u64> {
-        self.find_symbol(name, |symbol| symbol.contains(name))
+        self.cached_symbol(name, |symbol| symbol.contains(name))
     }
 
-    /// Returns the address in the process of the first defined symbol that matches. Caches the result under `name`.
-    fn find_symbol(&self, name: &'static str, is_match: impl Fn(&str) -> bool) -> Option<u64> {
+    /// Returns the address in the process of the first defined symbol that matches. Each `key` is searched for only
+    /// once, so it must always come with the same `is_match`.
+    fn cached_symbol(&self, key: &'static str, is_match: impl Fn(&str) -> bool) -> Option<u64> {
         let mut cache = self.image.symbols.borrow_mut();
-        let linked_address = cache.entry(name).or_insert_with(|| {
-            let elf = self.image.elf();
-            let mut symbols = elf.dynamic_symbols().chain(elf.symbols());
-            let symbol = symbols.find(|symbol| symbol.is_definition() && symbol.name().is_ok_and(&is_match))?;
-            Some(symbol.address())
-        });
-        linked_address.map(|address| address.wrapping_add(self.bias))
+        let linked_address = cache.entry(key).or_insert_with(|| self.image.find_symbol(is_match));
+        linked_address.map(|address| self.process_address(address))
     }
 }
 
-/// Returns whether `is_own` may accept a frame in a source file, when the frame's function is not yet known.
-fn may_be_own(file: Option<&str>, is_own: impl Fn(&Frame) -> bool) -> bool {
-    // Both the Go and the native filter accept the function name `main.`, so only the file decides.
-    file.is_some_and(|file| is_own(&Frame { file: file.into(), line: 1, function: "main.".into() }))
+/// Drops the rows before and after the program's own code, because looking up their frames is slow. The rows in between
+/// are all needed, because a line may consist of nothing but an inlined call to a library.
+fn trim_libraries<'a>(rows: &'a [LineRow<'a>], may_be_own: impl Fn(&str) -> bool) -> &'a [LineRow<'a>] {
+    let is_candidate = |row: &LineRow<'_>| row.file.is_some_and(&may_be_own);
+    let Some(first) = rows.iter().position(is_candidate) else { return &[] };
+    let last = rows.iter().rposition(is_candidate).unwrap_or(first);
+    &rows[first..=last]
 }
 
 /// The images that have been read, by their path. The files must not change during a run.
@@ -254,6 +297,11 @@ pub(crate) struct Images {
 }
 
 impl Images {
+    /// Returns the image of the program that a process executes.
+    pub(crate) fn load_executable(&mut self, process: &Process) -> io::Result<Loaded> {
+        self.load(process, process.executable()?)
+    }
+
     /// Returns the image that a mapping belongs to. Reads the file if it is not yet cached.
     pub(crate) fn load(&mut self, process: &Process, mapping: &Mapping) -> io::Result<Loaded> {
         let first_mapping =
@@ -273,7 +321,10 @@ impl Images {
 
 /// Returns the first mapping of the image that `mapping` belongs to. Its address is where the image was loaded.
 fn first_mapping_of_image<'a>(process: &'a Process, mapping: &Mapping) -> Option<&'a Mapping> {
+    if !mapping.is_file() {
+        return None;
+    }
+    // A file may be mapped several times, so take the nearest start at or below the mapping.
     let mut file_starts = process.mappings.iter().filter(|other| other.path == mapping.path && other.offset == 0);
-    let nearest = file_starts.rfind(|other| other.addresses.start <= mapping.addresses.start)?;
-    if nearest.is_file() { Some(nearest) } else { None }
+    file_starts.rfind(|other| other.addresses.start <= mapping.addresses.start)
 }

@@ -12,6 +12,7 @@ mod go;
 mod handover;
 mod image;
 mod native;
+mod native_sources;
 mod process;
 mod python;
 mod registers;
@@ -25,7 +26,7 @@ use std::rc::Rc;
 
 use go::Go;
 pub use handover::Handover;
-use image::Images;
+use image::{Images, Loaded};
 use process::Process;
 use python::Python;
 use registers::Registers;
@@ -36,18 +37,12 @@ const MAX_FRAMES: usize = 256;
 /// The maximum number of threads, goroutines or coroutines that are read from one process.
 const MAX_TASKS: usize = 100_000;
 
-/// Interpreters and virtual machines whose stacks cannot be read, as the start of a file name and the runtime's name.
-const UNSUPPORTED_RUNTIMES: [(&str, &str); 9] = [
-    ("libnode.", "Node.js"),
-    ("libruby", "Ruby"),
-    ("libjvm.", "Java"),
-    ("libcoreclr.", ".NET"),
-    ("libpypy", "PyPy"),
-    ("beam.smp", "Erlang"),
-    ("ruby", "Ruby"),
-    ("deno", "Deno"),
-    ("perl", "Perl"),
-];
+/// The libraries of runtimes whose stacks cannot be read, as the start of a file name and the runtime's name.
+const UNSUPPORTED_LIBRARIES: [(&str, &str); 5] =
+    [("libnode.", "Node.js"), ("libruby", "Ruby"), ("libjvm.", "Java"), ("libcoreclr.", ".NET"), ("libpypy", "PyPy")];
+/// The executables of such runtimes, as the file name without a version and the runtime's name.
+const UNSUPPORTED_EXECUTABLES: [(&str, &str); 4] =
+    [("beam.smp", "Erlang"), ("ruby", "Ruby"), ("deno", "Deno"), ("perl", "Perl")];
 
 /// One call on a stack.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -131,12 +126,12 @@ impl Inspector {
         })
     }
 
-    /// Returns the source lines of the latest messages of a node on our runtime, or `None` for another program. This
-    /// needs the program's symbols, but no debug information.
+    /// Returns the source lines of the latest messages of a node on our runtime, or `None` for another program or an
+    /// unreadable process. This needs the program's symbols, but no debug information.
     pub fn send_sites(&mut self, pid: i32) -> Option<SendSites> {
         let process = Process::open(pid).ok()?;
-        let program = self.images.load(&process, process.executable().ok()?).ok()?;
-        SendSites::read(&process, &program).ok()?
+        let program = self.images.load_executable(&process).ok()?;
+        SendSites::read(&process, &program)
     }
 
     /// Returns how a stopped thread passes work to the thread that it is waking, and its stack. Returns `None` if it
@@ -168,24 +163,19 @@ impl Inspector {
     /// Fails if the stacks of the process cannot be read.
     pub fn waiting_tasks(&mut self, pid: i32, threads: &[Vec<u64>]) -> Result<Vec<(TaskKind, Stack)>, Missing> {
         let process = Process::open(pid)?;
-        let mut tasks = Vec::new();
-        match self.runtime(&process)? {
-            Runtime::Go(go) => {
-                let goroutines = go.waiting(&process, &mut self.images)?;
-                tasks.extend(goroutines.into_iter().map(|stack| (TaskKind::Goroutine, stack)));
-            }
+        Ok(match self.runtime(&process)? {
+            Runtime::Go(go) => with_kind(TaskKind::Goroutine, go.waiting_stacks(&process, &mut self.images)?).collect(),
             Runtime::Python(python) => {
-                tasks.extend(python.threads(&process)?.into_iter().map(|stack| (TaskKind::Thread, stack)));
-                tasks.extend(python.coroutines(&process)?.into_iter().map(|stack| (TaskKind::Coroutine, stack)));
+                let thread_tasks = with_kind(TaskKind::Thread, python.thread_stacks(&process)?);
+                let coroutine_tasks = with_kind(TaskKind::Coroutine, python.coroutine_stacks(&process)?);
+                thread_tasks.chain(coroutine_tasks).collect()
             }
             Runtime::Native => {
-                for registers in threads {
-                    let stack = native::stack(&process, &mut self.images, &Registers::from_ptrace(registers));
-                    tasks.push((TaskKind::Thread, stack));
-                }
+                let thread_registers = threads.iter().map(|raw| Registers::from_ptrace(raw));
+                let stacks = thread_registers.map(|registers| native::stack(&process, &mut self.images, &registers));
+                with_kind(TaskKind::Thread, stacks).collect()
             }
-        }
-        Ok(tasks)
+        })
     }
 
     /// Returns the language of a process.
@@ -215,11 +205,12 @@ impl Inspector {
             return Ok(Vec::new());
         }
 
-        let program = self.images.load(&process, process.executable()?)?;
+        let program = self.images.load_executable(&process)?;
         Ok(match self.runtime(&process)? {
-            Runtime::Go(go) => program.lines(|frame| go.is_own(frame)),
+            Runtime::Go(go) => program.own_lines(|file| go.may_be_own(file), |frame| go.is_own(frame)),
+            // The executable has another name, but has loaded `libpython`.
             Runtime::Python(_) => Vec::new(),
-            Runtime::Native => program.lines(native::is_own_frame),
+            Runtime::Native => program.own_lines(native_sources::is_own, native::is_own_frame),
         })
     }
 
@@ -228,36 +219,47 @@ impl Inspector {
         if let Some(python) = Python::detect(process, &mut self.images)? {
             return Ok(Runtime::Python(python));
         }
-        let program = self.images.load(process, process.executable()?)?;
+        let program = self.images.load_executable(process)?;
         if let Some(go) = Go::detect(&program)? {
             return Ok(Runtime::Go(go));
         }
 
         // An interpreter may have debug information, but its lines are not the user's.
-        if let Some(name) = process.mappings.iter().find_map(|mapping| unsupported_runtime(mapping.file_name())) {
+        if let Some(name) = unsupported_runtime(process, &program) {
             return Err(Missing::Runtime(name.to_owned()));
         }
-        // Node.js is often linked statically, and `node` is also a common name for a program under test.
-        if program.symbol("napi_create_object").is_some() {
-            return Err(Missing::Runtime("Node.js".to_owned()));
-        }
-
-        if program.image.has_own_code(native::is_own) { Ok(Runtime::Native) } else { Err(Missing::DebugInfo) }
+        if program.image.has_own_code() { Ok(Runtime::Native) } else { Err(Missing::DebugInfo) }
     }
 }
 
-/// Returns the unsupported runtime that a mapped file belongs to. Only a version may follow the name of an executable,
-/// because the name of a user's program may start with the same letters.
-fn unsupported_runtime(file_name: &str) -> Option<&'static str> {
-    for (prefix, runtime) in UNSUPPORTED_RUNTIMES {
-        let Some(suffix) = file_name.strip_prefix(prefix) else { continue };
-        let is_library = prefix.starts_with("lib");
-        let has_version = suffix.starts_with(|letter: char| letter.is_ascii_digit());
-        if is_library || suffix.is_empty() || has_version {
-            return Some(runtime);
-        }
+/// Pairs each stack with the kind of its task.
+fn with_kind(kind: TaskKind, stacks: impl IntoIterator<Item = Stack>) -> impl Iterator<Item = (TaskKind, Stack)> {
+    stacks.into_iter().map(move |stack| (kind, stack))
+}
+
+/// Returns the name of the process's interpreter or virtual machine, if it is one whose stacks cannot be read.
+fn unsupported_runtime(process: &Process, program: &Loaded) -> Option<&'static str> {
+    if let Some(name) = process.mappings.iter().find_map(|mapping| unsupported_runtime_of_file(mapping.file_name())) {
+        return Some(name);
     }
-    None
+    // Node.js is often linked statically, and `node` is also a common name for a program under test.
+    let has_node_api = program.symbol("napi_create_object").is_some();
+    if has_node_api { Some("Node.js") } else { None }
+}
+
+/// Returns the unsupported runtime that a library or an executable belongs to.
+fn unsupported_runtime_of_file(file_name: &str) -> Option<&'static str> {
+    UNSUPPORTED_LIBRARIES
+        .into_iter()
+        .find(|(prefix, _)| file_name.starts_with(prefix))
+        .or_else(|| UNSUPPORTED_EXECUTABLES.into_iter().find(|(name, _)| is_executable_named(file_name, name)))
+        .map(|(_, runtime)| runtime)
+}
+
+/// Returns whether `file_name` is `name` with an optional version, such as `ruby` or `ruby3.1` but not `ruby-echo`.
+fn is_executable_named(file_name: &str, name: &str) -> bool {
+    let Some(suffix) = file_name.strip_prefix(name) else { return false };
+    suffix.is_empty() || suffix.starts_with(|character: char| character.is_ascii_digit())
 }
 
 /// Writes a stopped process to the core file `path`, and returns the path of its executable. `threads` has the ID and

@@ -3,25 +3,13 @@
 use crate::image::Images;
 use crate::process::Process;
 use crate::registers::Registers;
-use crate::{Frame, Stack, unwind};
-
-/// The starts of the paths at which compilers record their own libraries.
-const LIBRARY_PREFIXES: [&str; 5] = ["/usr/include/", "/usr/lib/", "/usr/local/include/", "/rustc/", "/rust/deps/"];
-/// The parts of a path that mark downloaded packages and toolchains.
-const LIBRARY_FOLDERS: [&str; 6] =
-    ["/registry/src/", "/git/checkouts/", "/rustlib/", "/include/c++/", "/sysdeps/", "/vendor/"];
-
-/// Returns whether a source file is the program's own.
-pub(crate) fn is_own(file: &str) -> bool {
-    !LIBRARY_PREFIXES.iter().any(|prefix| file.starts_with(prefix))
-        && !LIBRARY_FOLDERS.iter().any(|folder| file.contains(folder))
-}
+use crate::{Frame, Stack, native_sources, unwind};
 
 /// Returns whether a frame is in the program's own code. Our runtime is a library even if it is a local checkout.
 pub(crate) fn is_own_frame(frame: &Frame) -> bool {
     // The name alone is not enough, because a user's handler is named after the runtime's trait.
     let is_in_runtime = frame.function.contains("gossip_gloomers_runtime::") && frame.file.contains("src/runtime/");
-    is_own(&frame.file) && !is_in_runtime
+    native_sources::is_own(&frame.file) && !is_in_runtime
 }
 
 pub(crate) fn stack(process: &Process, images: &mut Images, registers: &Registers) -> Stack {

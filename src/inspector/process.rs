@@ -53,6 +53,15 @@ impl Mapping {
     }
 }
 
+/// Splits a range into chunks of at most `max_length` bytes. Yields the start and the length of each.
+pub(crate) fn chunks(range: Range<u64>, max_length: usize) -> impl Iterator<Item = (u64, usize)> {
+    let end = range.end;
+    range.step_by(max_length).map(move |start| {
+        let remaining = usize::try_from(end - start).unwrap_or(usize::MAX);
+        (start, remaining.min(max_length))
+    })
+}
+
 /// A process that stays stopped for as long as this value exists.
 #[derive(Debug)]
 pub(crate) struct Process {
@@ -114,11 +123,22 @@ impl Process {
     pub(crate) fn int(&self, base: u64, offset: u64) -> io::Result<i32> {
         self.read(base.wrapping_add(offset)).map(i32::from_ne_bytes)
     }
+
+    /// Reads the 8-bit field at `offset` in the structure at `base`.
+    pub(crate) fn byte(&self, base: u64, offset: u64) -> io::Result<i8> {
+        self.read(base.wrapping_add(offset)).map(i8::from_ne_bytes)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_last_chunk_may_be_short() {
+        assert_eq!(chunks(10..20, 4).collect::<Vec<_>>(), [(10, 4), (14, 4), (18, 2)]);
+        assert_eq!(chunks(10..10, 4).next(), None);
+    }
 
     #[test]
     fn a_mapping_may_have_no_path_or_a_path_with_spaces() {

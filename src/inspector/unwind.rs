@@ -19,26 +19,30 @@ pub(crate) fn frames(process: &Process, images: &mut Images, mut registers: Regi
     for _ in 0..MAX_FRAMES {
         let Some(mapping) = process.mapping_at(registers.instruction) else { break };
         let Ok(loaded) = images.load(process, mapping) else { break };
-        let address = registers.instruction.wrapping_sub(loaded.bias);
+        let address = loaded.linked_address(registers.instruction);
         let calls = loaded.image.frames(address);
         frames.extend_from_slice(&calls);
 
-        // A goroutine's stack ends in this function, whose table describes a caller that does not exist.
-        if calls.last().is_some_and(|frame| frame.function.starts_with("runtime.goexit")) {
+        if calls.last().is_some_and(ends_goroutine_stack) {
             break;
         }
-        let Some(rules) = loaded.image.unwind_tables().row(address) else { break };
-        let Some(caller_registers) = caller(process, &registers, &rules) else { break };
-        registers = caller_registers;
+        let Some(rules) = loaded.image.unwind_tables().rules_at(address) else { break };
+        let Some(caller) = caller_registers(process, &registers, &rules) else { break };
+        registers = caller;
     }
     frames
 }
 
+/// Returns whether a frame is the outermost of a goroutine. Its unwind rules describe a caller that does not exist.
+fn ends_goroutine_stack(frame: &Frame) -> bool {
+    frame.function.starts_with("runtime.goexit")
+}
+
 /// Applies the rules for a frame to its registers. Returns the registers of its caller.
-fn caller(process: &Process, registers: &Registers, row: &UnwindTableRow<usize>) -> Option<Registers> {
-    let CfaRule::RegisterAndOffset { register, offset } = row.cfa() else { return None };
+fn caller_registers(process: &Process, registers: &Registers, rules: &UnwindTableRow<usize>) -> Option<Registers> {
+    let CfaRule::RegisterAndOffset { register, offset } = rules.cfa() else { return None };
     let frame_address = registers.get(register.0)?.wrapping_add_signed(*offset);
-    let restored = |number| value_in_caller(process, registers, row, frame_address, number);
+    let restored = |number| value_in_caller(process, registers, rules, frame_address, number);
 
     let return_address = restored(RETURN_ADDRESS)? & ADDRESS_MASK;
     // DWARF defines the frame's address as the caller's stack pointer.
@@ -54,11 +58,11 @@ fn caller(process: &Process, registers: &Registers, row: &UnwindTableRow<usize>)
 fn value_in_caller(
     process: &Process,
     registers: &Registers,
-    row: &UnwindTableRow<usize>,
+    rules: &UnwindTableRow<usize>,
     frame_address: u64,
     number: u16,
 ) -> Option<u64> {
-    match row.register(Register(number)) {
+    match rules.register(Register(number)) {
         // A function has no rule for the registers that it does not save.
         RegisterRule::Undefined | RegisterRule::SameValue => registers.get(number),
         RegisterRule::Offset(offset) => {

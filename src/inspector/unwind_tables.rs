@@ -22,18 +22,22 @@ impl<S: UnwindSection<Section>> Table<S> {
         let mut functions = Vec::new();
         let mut entries = section.entries(&bases);
         while let Ok(Some(entry)) = entries.next() {
-            if let CieOrFde::Fde(partial) = entry {
-                functions.extend(partial.parse(S::cie_from_offset));
+            if let CieOrFde::Fde(partial) = entry
+                && let Ok(function) = partial.parse(S::cie_from_offset)
+            {
+                functions.push(function);
             }
         }
         functions.sort_by_key(FrameDescriptionEntry::initial_address);
         Self { section, bases, functions }
     }
 
-    fn row(&self, address: u64) -> Option<UnwindTableRow<usize>> {
-        let index = self.functions.partition_point(|function| function.initial_address() <= address).checked_sub(1)?;
+    /// Returns the unwind rules at `address`, or `None` if no readable description covers it.
+    fn rules_at(&self, address: u64) -> Option<UnwindTableRow<usize>> {
+        let first_above = self.functions.partition_point(|function| function.initial_address() <= address);
+        let nearest = self.functions[..first_above].last()?;
         let mut context = UnwindContext::new();
-        self.functions[index].unwind_info_for_address(&self.section, &self.bases, &mut context, address).ok().cloned()
+        nearest.unwind_info_for_address(&self.section, &self.bases, &mut context, address).ok().cloned()
     }
 }
 
@@ -52,7 +56,7 @@ impl UnwindTables {
     }
 
     /// Returns the rules for finding the caller of the code at `address`.
-    pub(crate) fn row(&self, address: u64) -> Option<UnwindTableRow<usize>> {
-        self.eh_frame.row(address).or_else(|| self.debug_frame.row(address))
+    pub(crate) fn rules_at(&self, address: u64) -> Option<UnwindTableRow<usize>> {
+        self.eh_frame.rules_at(address).or_else(|| self.debug_frame.rules_at(address))
     }
 }

@@ -11,15 +11,15 @@ pub(super) const LENGTH: u64 = 16;
 /// `PyBytesObject.ob_sval`.
 pub(super) const BYTES: u64 = 32;
 /// `PyASCIIObject.state`.
-pub(super) const STRING_STATE: u64 = 32;
+pub(super) const STRING_FLAGS: u64 = 32;
 /// The bit field `PyASCIIObject.state.kind`, which is the number of bytes per character.
-pub(super) const STRING_KIND_SHIFT: u32 = 2;
-pub(super) const STRING_KIND_MASK: u32 = 0b111;
+const STRING_KIND_SHIFT: u32 = 2;
+const STRING_KIND_MASK: u32 = 0b111;
 /// The values of `PyUnicode_1BYTE_KIND`, `PyUnicode_2BYTE_KIND` and `PyUnicode_4BYTE_KIND`.
-pub(super) const STRING_KINDS: [usize; 3] = [1, 2, 4];
+const STRING_KINDS: [usize; 3] = [1, 2, 4];
 /// The bits `compact` and `ascii` of `PyASCIIObject.state`.
-pub(super) const STRING_IS_COMPACT: u32 = 1 << 5;
-pub(super) const STRING_IS_ASCII: u32 = 1 << 6;
+const STRING_IS_COMPACT: u32 = 1 << 5;
+const STRING_IS_ASCII: u32 = 1 << 6;
 /// The size of `PyGC_Head`, which links an object into the garbage collector's lists. The object follows it.
 pub(super) const GC_HEADER_SIZE: u64 = 16;
 /// `PyGC_Head._gc_next`.
@@ -32,6 +32,29 @@ pub(super) const POINTER_TAGS: u64 = 0b11;
 pub(super) const FRAME_AWAITING: i8 = -1;
 /// `PyThreadState.next`.
 pub(super) const NEXT_THREAD: u64 = 8;
+
+/// The bit fields of `PyASCIIObject.state`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct StringFlags {
+    pub(super) bytes_per_character: usize,
+    pub(super) is_ascii: bool,
+    is_compact: bool,
+}
+
+impl StringFlags {
+    pub(super) fn decode(bits: u32) -> Self {
+        Self {
+            bytes_per_character: ((bits >> STRING_KIND_SHIFT) & STRING_KIND_MASK) as usize,
+            is_ascii: bits & STRING_IS_ASCII != 0,
+            is_compact: bits & STRING_IS_COMPACT != 0,
+        }
+    }
+
+    /// Returns whether the characters directly follow the string's header, and have a known size.
+    pub(super) fn is_supported(self) -> bool {
+        self.is_compact && STRING_KINDS.contains(&self.bytes_per_character)
+    }
+}
 
 /// The offset of a field in an internal structure.
 #[derive(Debug, Clone, Copy)]
@@ -53,8 +76,8 @@ pub(super) enum Position {
 /// Where a coroutine keeps its frame, and how to tell that it is suspended.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Coroutine {
-    /// The field `frame` points to the frame. The byte at `state` in the frame is `suspended`.
-    Separate { frame: u64, state: u64, suspended: i8 },
+    /// The field `frame_pointer` points to the frame, or is null. The byte at `state` in the frame is `suspended`.
+    Separate { frame_pointer: u64, state: u64, suspended: i8 },
     /// The frame starts at `frame` in the coroutine. The byte at `state` in the coroutine is a `PyFrameState`.
     Embedded { frame: u64, state: u64 },
 }
@@ -65,8 +88,8 @@ pub(super) struct Layout {
     pub(super) first_interpreter: Offset,
     /// The head of the list of threads in `PyInterpreterState`.
     pub(super) first_thread: Offset,
-    /// `PyThreadState.thread_id`.
-    pub(super) thread_id: u64,
+    /// `PyThreadState.thread_id`, which is the address of the C library's descriptor of the thread.
+    pub(super) thread_descriptor: u64,
     /// The offsets of the pointers that lead from a `PyThreadState` to its innermost frame.
     pub(super) innermost_frame: &'static [u64],
     /// The pointers to the caller and to the code in `_PyInterpreterFrame`, or in `PyFrameObject` before Python 3.11.
@@ -91,7 +114,7 @@ pub(super) struct Layout {
 const PYTHON_3_8: Layout = Layout {
     first_interpreter: Offset::Fixed(32),
     first_thread: Offset::Fixed(8),
-    thread_id: 176,
+    thread_descriptor: 176,
     innermost_frame: &[24],
     caller: 24,
     code: 32,
@@ -103,21 +126,21 @@ const PYTHON_3_8: Layout = Layout {
     line_table_format: LineTable::Increments,
     ascii_header_size: 48,
     unicode_header_size: 72,
-    coroutine: Coroutine::Separate { frame: 16, state: 116, suspended: 0 },
+    coroutine: Coroutine::Separate { frame_pointer: 16, state: 116, suspended: 0 },
 };
 
 const PYTHON_3_10: Layout = Layout {
     position: Position::Index { field: 96, unit: 2 },
     line_table: 120,
     line_table_format: LineTable::Ranges,
-    coroutine: Coroutine::Separate { frame: 16, state: 108, suspended: FRAME_AWAITING },
+    coroutine: Coroutine::Separate { frame_pointer: 16, state: 108, suspended: FRAME_AWAITING },
     ..PYTHON_3_8
 };
 
 const PYTHON_3_11: Layout = Layout {
     first_interpreter: Offset::Fixed(40),
     first_thread: Offset::Fixed(16),
-    thread_id: 152,
+    thread_descriptor: 152,
     innermost_frame: &[56, 8],
     caller: 48,
     code: 32,
@@ -134,7 +157,7 @@ const PYTHON_3_11: Layout = Layout {
 
 const PYTHON_3_12: Layout = Layout {
     first_thread: Offset::Fixed(72),
-    thread_id: 136,
+    thread_descriptor: 136,
     innermost_frame: &[56, 0],
     caller: 8,
     code: 0,
@@ -149,7 +172,7 @@ const PYTHON_3_12: Layout = Layout {
 const PYTHON_3_13: Layout = Layout {
     first_interpreter: Offset::Published(40),
     first_thread: Offset::Published(72),
-    thread_id: 152,
+    thread_descriptor: 152,
     innermost_frame: &[72],
     position: Position::Pointer { field: 56, instructions: 200 },
     ..PYTHON_3_12

@@ -42,17 +42,24 @@ impl LineTable {
     /// Returns the line of the instruction at a byte offset, or `None` if the instruction belongs to no line.
     pub(super) fn line(self, table: &[u8], first_line: i32, offset: u64) -> Option<u32> {
         let first_line = i64::from(first_line);
-        let (pairs, _) = table.as_chunks();
         let line = match self {
-            Self::Increments => line_from_increments(pairs, first_line, offset),
-            Self::Ranges => line_from_ranges(pairs.iter().copied().map(CodeRange::from_pair), first_line, offset)?,
-            Self::Locations => {
-                let entries = table.chunk_by(|_, next| next & ENTRY_START == 0);
-                line_from_ranges(entries.map(CodeRange::from_location), first_line, offset)?
-            }
+            Self::Increments => line_from_increments(pairs(table), first_line, offset),
+            Self::Ranges => line_from_ranges(pairs(table).map(CodeRange::from_pair), first_line, offset)?,
+            Self::Locations => line_from_ranges(locations(table).map(CodeRange::from_location), first_line, offset)?,
         };
         u32::try_from(line).ok().filter(|line| *line > 0)
     }
+}
+
+/// Splits a table into the two-byte entries that are used up to Python 3.10.
+fn pairs(table: &[u8]) -> impl Iterator<Item = [u8; 2]> {
+    let (pairs, _) = table.as_chunks();
+    pairs.iter().copied()
+}
+
+/// Splits a table into the entries of variable length that are used since Python 3.11.
+fn locations(table: &[u8]) -> impl Iterator<Item = &[u8]> {
+    table.chunk_by(|_, next| next & ENTRY_START == 0)
 }
 
 /// Consecutive instructions on the same line.
@@ -89,10 +96,10 @@ impl CodeRange {
 }
 
 /// Returns the line of the instruction at `offset`, from a table in the format [`LineTable::Increments`].
-fn line_from_increments(pairs: &[[u8; 2]], first_line: i64, offset: u64) -> i64 {
+fn line_from_increments(pairs: impl Iterator<Item = [u8; 2]>, first_line: i64, offset: u64) -> i64 {
     let mut line = first_line;
     let mut next_line_start = 0;
-    for &[offset_increment, line_increment] in pairs {
+    for [offset_increment, line_increment] in pairs {
         next_line_start += u64::from(offset_increment);
         if offset < next_line_start {
             break;
