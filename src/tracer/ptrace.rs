@@ -52,6 +52,7 @@ mod path_calls;
 mod paths;
 mod pids;
 mod points;
+mod proc_text;
 mod process;
 mod procfs;
 mod program;

@@ -4,6 +4,7 @@ use std::io;
 
 use super::Tracer;
 use super::mappings::SharedRegion;
+use super::proc_text::read_proc_text;
 use super::process::{Decision, OnTimeout, Process, ProcessId, Resume, Thread, ThreadId, Waiting};
 use super::registers::Call;
 use super::system;
@@ -33,7 +34,7 @@ impl Memory for ProcessMemory<'_> {
     /// Identifies a futex by its place in a file if it lies in a shared mapping, and otherwise by its address.
     fn word(&self, address: u64) -> FutexKey {
         let Process { node, pid, .. } = *self.process;
-        let maps = std::fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default();
+        let maps = read_proc_text(format!("/proc/{pid}/maps")).unwrap_or_default();
         let mut regions = maps.lines().filter_map(|line| SharedRegion::parse(line.as_bytes()));
         let Some(region) = regions.find(|region| region.addresses.contains(&address)) else {
             return FutexKey::Private(self.id, address);

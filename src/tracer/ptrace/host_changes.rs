@@ -13,6 +13,7 @@ use rustix::io::Errno;
 use super::Tracer;
 use super::file_calls::Leak;
 use super::path_calls::{Effect, rename_flags};
+use super::proc_text::read_proc_text;
 use super::process::{Decision, Thread, ThreadId};
 use super::registers::Call;
 use super::resolved::Resolved;
@@ -187,7 +188,7 @@ fn link_in_own_folder(pid: pid_t, descriptor: &Path, name: &str) -> Option<PathB
 /// Returns whether a process may create or remove a name of the host, given that the tracer may. The two differ only if
 /// root has started a program that switched to another user.
 fn may_change_name(pid: pid_t, path: &Path) -> bool {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let status = read_proc_text(format!("/proc/{pid}/status")).unwrap_or_default();
     // If the folder or the user is unknown, the tracer's own attempt decides.
     let Some(Ok(folder)) = path.parent().map(fs::metadata) else { return true };
     let Some(user) = file_system_id(&status, "Uid:") else { return true };

@@ -8,6 +8,7 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::Path;
 
 use super::filter::WRITES;
+use super::proc_text::read_proc_text;
 use super::process::{NodeOutput, Parked, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::Call;
 use super::{Tracer, waits};
@@ -98,7 +99,7 @@ fn is_time_zone(path: &Path) -> bool {
 
 /// Returns the file descriptors that an epoll watches, or none for another kind of file.
 fn watched_by(file: &OwnedFd) -> Vec<i32> {
-    let text = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).unwrap_or_default();
+    let text = read_proc_text(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).unwrap_or_default();
     // Each watched file has a line of the form `tfd: FD events: ...`.
     text.lines()
         .filter_map(|line| line.strip_prefix("tfd:"))

@@ -9,6 +9,7 @@ use libc::pid_t;
 use rustix::io::Errno;
 
 use super::Tracer;
+use super::proc_text::read_proc_text;
 use super::process::{AtExit, Decision, PidLocation, ProcessId, ProcessState, Thread, ThreadId};
 use super::registers::{Call, calls};
 use super::system::CLOCK_KIND_BITS;
@@ -336,7 +337,7 @@ impl Tracer {
     /// Returns the process on the same node that a thread's pidfd refers to.
     pub(super) fn process_of_descriptor(&self, thread: ThreadId, fd: i32) -> Option<ProcessId> {
         let Thread { process, node, .. } = self.threads[thread];
-        let text = std::fs::read_to_string(format!("/proc/{}/fdinfo/{fd}", self.processes[process].pid)).ok()?;
+        let text = read_proc_text(format!("/proc/{}/fdinfo/{fd}", self.processes[process].pid)).ok()?;
         let pid = text.lines().find_map(|line| line.strip_prefix("Pid:\t")?.parse().ok())?;
         self.process_by_pid(node, pid)
     }

@@ -6,6 +6,7 @@ use std::fs::File;
 
 use super::Tracer;
 use super::elf::Symbols;
+use super::proc_text::read_proc_text;
 use super::process::ProcessId;
 use super::registers::GETRANDOM_STUB;
 
@@ -46,7 +47,7 @@ impl Tracer {
 
     /// Patches the function in libstdc++, if the process has loaded that library.
     pub(super) fn replace_loaded_device(&mut self, process: ProcessId) {
-        let maps = std::fs::read_to_string(format!("/proc/{}/maps", self.processes[process].pid)).unwrap_or_default();
+        let maps = read_proc_text(format!("/proc/{}/maps", self.processes[process].pid)).unwrap_or_default();
         if let Some((load_address, path)) = find_library(&maps) {
             self.replace_device(process, path, |_| load_address);
         }

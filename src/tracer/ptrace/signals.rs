@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use libc::{c_int, pid_t};
 use rustix::event::PollFlags;
 
+use super::proc_text::read_proc_text;
 use super::process::{
     Decision, OnTimeout, Parked, PollEvent, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState,
     Waiting,
@@ -293,7 +294,7 @@ fn readable_signals(process: &Process, descriptors: &[PollEvent]) -> u64 {
     let mut readable = 0;
     for (descriptor, _) in descriptors {
         let path = format!("/proc/self/fdinfo/{}", descriptor.as_raw_fd());
-        let fdinfo = std::fs::read_to_string(path).unwrap_or_default();
+        let fdinfo = read_proc_text(path).unwrap_or_default();
         readable |= signal_set(&fdinfo, "sigmask").unwrap_or(0);
         for watch in fdinfo.lines().filter_map(EpollWatch::parse) {
             readable |= watch.reportable_signals(process);
@@ -343,7 +344,7 @@ impl<'a> EpollWatch<'a> {
         if self.events & libc::EPOLLIN == 0 {
             return 0;
         }
-        let fdinfo = std::fs::read_to_string(format!("/proc/{}/fdinfo/{}", process.pid, self.fd)).unwrap_or_default();
+        let fdinfo = read_proc_text(format!("/proc/{}/fdinfo/{}", process.pid, self.fd)).unwrap_or_default();
         let signals = signal_set(&fdinfo, "sigmask").unwrap_or(0);
         // An edge-triggered watch reports each signal only once.
         let is_edge_triggered = self.events & libc::EPOLLET != 0;
@@ -361,7 +362,7 @@ impl Tracer {
     /// Returns a thread's signal sets, or `None` if the thread has exited.
     pub(super) fn signals(&self, thread: ThreadId) -> Option<Signals> {
         let Thread { tid, process, .. } = self.threads[thread];
-        let text = std::fs::read_to_string(format!("/proc/{}/task/{tid}/status", self.processes[process].pid)).ok()?;
+        let text = read_proc_text(format!("/proc/{}/task/{tid}/status", self.processes[process].pid)).ok()?;
         let set = |key| signal_set(&text, key);
         Some(Signals {
             own: set("SigPnd")?,
@@ -404,7 +405,7 @@ impl Tracer {
 
     /// Returns whether a file descriptor is a `signalfd`.
     pub(super) fn is_signalfd(&self, process: ProcessId, fd: i32) -> bool {
-        let text = std::fs::read_to_string(format!("/proc/{}/fdinfo/{fd}", self.processes[process].pid));
+        let text = read_proc_text(format!("/proc/{}/fdinfo/{fd}", self.processes[process].pid));
         text.is_ok_and(|text| text.contains("sigmask:"))
     }
 }

@@ -12,6 +12,7 @@ use rustix::net::sockopt::{socket_cookie, socket_type};
 use rustix::net::{SocketAddrAny, SocketType, getpeername, getsockname};
 
 use super::messages::{fault, read_name, write_name};
+use super::proc_text::read_proc_text;
 use super::process::{
     AtExit, Decision, OnTimeout, Parked, Process, ProcessId, Resume, Thread, ThreadId, ThreadState, Waiting,
     find_descriptor,
@@ -37,7 +38,7 @@ fn find_socket(processes: &[Process], nodes: &[NodeState], last_seen: &SocketLoc
 
 /// Returns the `O_*` flags of a process's file descriptor, which `fdinfo` shows in octal.
 fn descriptor_flags(process: &Process, fd: i32) -> Option<i32> {
-    let info = std::fs::read_to_string(format!("/proc/{}/fdinfo/{fd}", process.pid)).ok()?;
+    let info = read_proc_text(format!("/proc/{}/fdinfo/{fd}", process.pid)).ok()?;
     info.lines().find_map(|line| i32::from_str_radix(line.strip_prefix("flags:\t")?, 8).ok())
 }
 

@@ -9,6 +9,7 @@ use std::io;
 use libc::pid_t;
 use rustix::net::SocketAddrAny;
 
+use super::proc_text::read_proc_text;
 use super::process::{Resume, Thread, ThreadId, ThreadState};
 use super::registers::NO_CALL;
 use super::spins::Activity;
@@ -366,7 +367,7 @@ impl Tracer {
     fn stuck(&self, thread: ThreadId, activity: &str, duration: Duration) -> io::Error {
         let Thread { node, process, tid, virtual_tid, last_call, .. } = self.threads[thread];
         let process = &self.processes[process];
-        let name = std::fs::read_to_string(format!("/proc/{}/task/{tid}/comm", process.pid)).unwrap_or_default();
+        let name = read_proc_text(format!("/proc/{}/task/{tid}/comm", process.pid)).unwrap_or_default();
         let name = name.trim();
 
         let node = &self.names[node];

@@ -15,6 +15,8 @@ use std::process::Command;
 
 use libc::{c_int, c_long, c_ulong, iovec, pid_t, sock_filter, sock_fprog};
 
+use super::proc_text::read_proc_text;
+
 pub(super) use namespaces::{HOST_TMP, IpcNamespace, Namespaces};
 
 /// The number of registers in `user_regs_struct`. On ARM64 they are x0 to x30, sp, pc and pstate.
@@ -159,7 +161,7 @@ pub(super) fn execve_address() -> u64 {
 
 /// Returns whether address randomization is disabled for a process.
 pub(super) fn has_fixed_addresses(pid: pid_t) -> bool {
-    let text = std::fs::read_to_string(format!("/proc/{pid}/personality")).unwrap_or_default();
+    let text = read_proc_text(format!("/proc/{pid}/personality")).unwrap_or_default();
     let personality = u32::from_str_radix(text.trim(), 16).unwrap_or_default();
     personality & libc::ADDR_NO_RANDOMIZE.cast_unsigned() != 0
 }

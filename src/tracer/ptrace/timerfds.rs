@@ -11,6 +11,7 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::time::{Itimerspec, TimerfdTimerFlags, Timespec, timerfd_gettime, timerfd_settime};
 
 use super::Tracer;
+use super::proc_text::read_proc_text;
 use super::process::{Decision, ProcessId, Thread, ThreadId, find_descriptor};
 use super::registers::Call;
 use super::waits::TimeFormat;
@@ -65,7 +66,7 @@ impl Tracer {
     /// Returns the clock ID of a timerfd, or `None` for any other file descriptor.
     fn timer_clock(&self, process: ProcessId, fd: i32) -> Option<i32> {
         let pid = self.processes[process].pid;
-        let text = std::fs::read_to_string(format!("/proc/{pid}/fdinfo/{fd}")).ok()?;
+        let text = read_proc_text(format!("/proc/{pid}/fdinfo/{fd}")).ok()?;
         text.lines().find_map(|line| line.strip_prefix("clockid: ")?.parse().ok())
     }
 

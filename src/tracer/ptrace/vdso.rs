@@ -8,6 +8,7 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::LazyLock;
 
 use super::elf::Symbols;
+use super::proc_text::read_proc_text;
 use super::registers::{FUNCTIONS, PROLOGUE, read_clock};
 
 /// Keys of the auxiliary vector. See `getauxval(3)`.
@@ -67,7 +68,7 @@ fn read_own_vdso() -> Option<Vec<u8>> {
     let start = auxiliary_entry(&auxiliary, AT_SYSINFO_EHDR)?;
 
     // The line has the form `START-END ... [vdso]`.
-    let maps = std::fs::read_to_string("/proc/self/maps").ok()?;
+    let maps = read_proc_text("/proc/self/maps").ok()?;
     let range = maps.lines().find(|line| line.ends_with("[vdso]"))?.split(' ').next()?;
     let (_, end_hex) = range.split_once('-')?;
     let end = u64::from_str_radix(end_hex, 16).ok()?;

@@ -1,8 +1,11 @@
 //! Checks that system calls, clocks and random sources behave correctly in virtual time.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use gossip_gloomers::simulation::{Simulation, Workload};
+use test_support::executables;
 use test_support::run::Folder;
 
 use super::{ECHO, EXACT_ECHO, assert_linux_agrees, compile_c, program, run, run_trouble, run_trouble_with};
@@ -19,6 +22,21 @@ fn the_test_kit_runs_sed_as_a_node() {
     let report =
         Simulation::of_program(program).nodes(2).rate(20.0).seed(7).run(Workload::Echo).expect("the simulation runs");
     assert!(report.is_valid(), "{report:?}");
+}
+
+/// Both names put invalid UTF-8 into `/proc`: the kernel truncates the first within a character.
+#[test]
+fn the_name_of_a_program_does_not_affect_its_system_calls() {
+    let Some((_folder, calls)) = program("calls.c") else { return };
+    let Some((_other, echo)) = program("node_echo.c") else { return };
+    for name in [OsStr::new("распределённый"), OsStr::from_bytes(b"caf\xe9")] {
+        let folder = Folder::new();
+        executables::copy(&calls, &folder.join(name).with_extension("bin"));
+        let launcher = super::script(&folder, r#"exec "$(dirname "$0")"/*.bin "$1""#);
+        let run = run(&launcher, 1, &format!("{EXACT_ECHO} --init-timeout 60"), &[&echo]);
+        assert!(run.status == 0 && run.is_deterministic(), "{}", run.stdout);
+        assert!(!run.log.contains("FAILED") && run.log.contains("all claims made"), "{}", run.log);
+    }
 }
 
 #[test]

@@ -6,6 +6,8 @@ use libc::pid_t;
 
 use gossip_gloomers_runtime::time::Duration;
 
+use crate::ptrace::proc_text::read_proc_text;
+
 /// The CPU time after which a thread that makes no trapped system call is first examined, and preempted if it spins.
 /// The time until the next examination doubles.
 pub(super) const SPIN_CPU: Duration = Duration::from_millis(100);
@@ -99,11 +101,11 @@ impl SchedulerSample {
     pub(super) fn read(pid: pid_t, tid: pid_t) -> Option<Self> {
         let folder = format!("/proc/{pid}/task/{tid}");
         // The file has the form `ID (COMMAND) STATE ...`, and the command may contain any character.
-        let stat = std::fs::read_to_string(format!("{folder}/stat")).ok()?;
+        let stat = read_proc_text(format!("{folder}/stat")).ok()?;
         let (_, fields) = stat.rsplit_once(") ")?;
         let state = fields.chars().next()?;
 
-        let schedstat = std::fs::read_to_string(format!("{folder}/schedstat")).ok()?;
+        let schedstat = read_proc_text(format!("{folder}/schedstat")).ok()?;
         let cpu_time_ns = schedstat.split(' ').next()?.parse().ok()?;
         Some(Self { state, cpu_time: Duration::from_nanos(cpu_time_ns) })
     }
@@ -123,7 +125,7 @@ pub(super) struct BlockedCall {
 impl BlockedCall {
     /// Reads the call in which a thread is blocked. Returns `None` if the thread is running or has exited.
     pub(super) fn read(pid: pid_t, tid: pid_t) -> Option<Self> {
-        let text = std::fs::read_to_string(format!("/proc/{pid}/task/{tid}/syscall")).ok()?;
+        let text = read_proc_text(format!("/proc/{pid}/task/{tid}/syscall")).ok()?;
         // The file starts with the call's number in decimal, followed by its arguments in hexadecimal.
         let mut words = text.split(' ');
         let number = words.next()?.parse().ok()?;
