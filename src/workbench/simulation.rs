@@ -66,6 +66,7 @@ pub use regression::RegressionReport;
 pub use report::Report;
 pub use workload::WorkloadKind as Workload;
 
+const DEFAULT_NODE_COUNT: usize = 5;
 const NANOS_PER_MILLI: u32 = 1_000_000;
 
 /// The former name of [`TestError`].
@@ -119,7 +120,8 @@ impl Simulation {
             if !N::STORES {
                 return Err(format!("of_durable: {} stores nothing", as_imported(type_name::<N>())));
             }
-            Ok(SimulatedCluster::durable::<N>(count, seed, &N::Options::parse(&mut arguments.iter().cloned())?))
+            let options = N::Options::parse(&mut arguments.iter().cloned())?;
+            Ok(SimulatedCluster::durable::<N>(count, seed, &options))
         };
         let mut simulation = Self::with_defaults(NodeSource::engines(factory), calls);
         simulation.config.durable = true;
@@ -188,9 +190,10 @@ impl Simulation {
     }
 
     fn with_defaults(subject: NodeSource, calls: String) -> Self {
-        let config =
-            TestConfig { subject, nodes: TestConfig::numbered_nodes(5), virtual_time: true, ..TestConfig::default() };
-        Self::configured(TestConfig { jitter: config.default_jitter(), ..config }, calls)
+        let nodes = TestConfig::numbered_nodes(DEFAULT_NODE_COUNT);
+        let mut config = TestConfig { subject, nodes, virtual_time: true, ..TestConfig::default() };
+        config.jitter = config.default_jitter();
+        Self::configured(config, calls)
     }
 
     /// Creates a simulation from a configuration. `calls` is the Rust source that builds the same simulation.
@@ -483,10 +486,13 @@ impl Simulation {
     ) -> Result<Report, TestError> {
         let replay = format!("{self:?}.run(Workload::{:?})", config.workload);
         let Captured { result, panicked, mut warnings } = capture(&config.nodes, requested_level(), || test(&config));
-        let result = result.unwrap_or_else(|panic| {
-            print_summary(&config, &describe_panic(panicked), &warnings, &replay);
-            resume_unwind(panic)
-        });
+        let result = match result {
+            Ok(returned) => returned,
+            Err(panic) => {
+                print_summary(&config, &describe_panic(panicked), &warnings, &replay);
+                resume_unwind(panic)
+            }
+        };
 
         // Even an aborted run may have left warnings on stderr.
         if let Ok(outcome) = &result {
@@ -495,11 +501,7 @@ impl Simulation {
 
         match result {
             Err(error) | Ok(Outcome { aborted_by: Some(error), .. }) => {
-                let is_caused_by_caller = is_requested(&error) || matches!(error, TestError::InvalidConfig(_));
-                if !is_caused_by_caller {
-                    let finding = format!("aborted: {}", judge::Failure::of_error(&error));
-                    print_summary(&config, &finding, &warnings, &replay);
-                }
+                print_abort(&config, &error, &warnings, &replay);
                 Err(error)
             }
             Ok(outcome) => Ok(Report::judge(replay, config, outcome, warnings, repeat)),
@@ -512,10 +514,16 @@ impl Simulation {
         config.concurrency = self.threads.unwrap_or_else(|| config.default_threads());
         config.latency.mean_ms = u64::try_from(self.latency.as_millis()).unwrap_or(u64::MAX);
         if let Some(text) = self.scenario.as_ref().filter(|text| !text.is_empty()) {
-            let parsed = Scenario::parse(text, &config.nodes);
-            config.scenario = parsed.map_err(|error| TestError::InvalidConfig(format!("scenario: {error}")))?.scenario;
+            let invalid = |error| TestError::InvalidConfig(format!("scenario: {error}"));
+            config.scenario = Scenario::parse(text, &config.nodes).map_err(invalid)?.scenario;
         }
 
+        let problems = self.problems(&config);
+        if problems.is_empty() { Ok(config) } else { Err(TestError::InvalidConfig(problems.join("; "))) }
+    }
+
+    /// Describes each problem with `config`, which this builder has produced.
+    fn problems(&self, config: &TestConfig) -> Vec<String> {
         let mut problems: Vec<_> = config.problems().into_iter().map(describe).collect();
         if !self.latency.subsec_nanos().is_multiple_of(NANOS_PER_MILLI) {
             problems.push("latency: it must be a whole number of milliseconds".to_owned());
@@ -524,7 +532,16 @@ impl Simulation {
         if problems.is_empty() {
             problems.extend(config.workload_problems().into_iter().map(describe));
         }
-        if problems.is_empty() { Ok(config) } else { Err(TestError::InvalidConfig(problems.join("; "))) }
+        problems
+    }
+}
+
+/// Prints the summary of a test that `error` has aborted, unless the caller caused the error.
+fn print_abort(config: &TestConfig, error: &TestError, warnings: &Warnings, replay: &str) {
+    let is_caused_by_caller = is_requested(error) || matches!(error, TestError::InvalidConfig(_));
+    if !is_caused_by_caller {
+        let finding = format!("aborted: {}", judge::Failure::of_error(error));
+        print_summary(config, &finding, warnings, replay);
     }
 }
 

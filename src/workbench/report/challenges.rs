@@ -7,7 +7,7 @@ mod table;
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_simulator::config::ChallengeLimits;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, RunStanding};
+use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Results, RunStanding};
 use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::workload::WorkloadKind;
@@ -73,6 +73,18 @@ pub struct ChallengeResult {
 pub struct SuccessCount {
     pub ok: usize,
     pub total: usize,
+}
+
+impl SuccessCount {
+    /// Counts the operations that are expected to succeed.
+    fn of(results: &Results) -> Self {
+        let mut sum = Self { ok: 0, total: 0 };
+        for (_, counts) in results.stats.expected_to_succeed() {
+            sum.ok += counts.ok;
+            sum.total += counts.all();
+        }
+        sum
+    }
 }
 
 /// All challenges, in order.
@@ -212,7 +224,7 @@ impl Challenge {
     }
 
     /// Returns whether a test has the same conditions as the [efficiency](Challenge::efficiency) challenges.
-    pub fn measures(test: &TestConfig) -> bool {
+    pub fn is_efficiency_test(test: &TestConfig) -> bool {
         test.workload == WorkloadKind::Broadcast
             && test.nodes.len() == EFFICIENCY_NODES
             && test.latency.mean_ms == EFFICIENCY_LATENCY_MS
@@ -237,12 +249,18 @@ impl Challenge {
 
     /// Returns whether a test has the load and the network of this efficiency challenge.
     fn has_same_conditions(&self, test: &TestConfig) -> bool {
-        let Some(Ok(time_limit_s)) = self.value("time-limit").map(str::parse::<u64>) else { return false };
-        let has_same_load = test.time_limit.as_secs() >= time_limit_s && test.concurrency == test.nodes.len();
-        if !Self::measures(test) || !has_same_load {
-            return false;
-        }
+        Self::is_efficiency_test(test)
+            && self.time_limit_s().is_some_and(|required_s| test.time_limit.as_secs() >= required_s)
+            && test.concurrency == test.nodes.len()
+            && Self::is_undisturbed(test)
+    }
 
+    fn time_limit_s(&self) -> Option<u64> {
+        self.value("time-limit")?.parse().ok()
+    }
+
+    /// Returns whether a test has the default kind of network, no faults, and a quiet machine with one processor.
+    fn is_undisturbed(test: &TestConfig) -> bool {
         let defaults = TestConfig::default();
         test.latency.shape == defaults.latency.shape
             && test.delivery == defaults.delivery
@@ -311,12 +329,6 @@ impl ChallengeResult {
         let advisories = assessment.strict_findings.iter().chain(&assessment.advice);
         let warnings = advisories.filter(|outcome| Some(*outcome) != shown_check);
 
-        let mut success_count = SuccessCount { ok: 0, total: 0 };
-        for (_, counts) in results.stats.expected_to_succeed() {
-            success_count.ok += counts.ok;
-            success_count.total += counts.all();
-        }
-
         Self {
             grade,
             passes_maelstrom: results.maelstrom_verdict() == Some(Verdict::True),
@@ -324,7 +336,7 @@ impl ChallengeResult {
             warnings: warnings.map(CheckOutcome::reason).collect(),
             metrics: Metrics::of(results),
             shortcoming,
-            success_count,
+            success_count: SuccessCount::of(results),
         }
     }
 }
@@ -342,16 +354,7 @@ impl<'a> GradeReasons<'a> {
     /// Grades a run, and picks the first shortcoming that applies: the run was cut short, it missed a rule of the
     /// challenge, a limit could not be measured, or its throughput was too low.
     fn of(challenge: &Challenge, assessment: &'a Assessment) -> Self {
-        // The judge sets a limit aside if the workbench was too late with its deliveries to measure it.
-        let unmeasured_limit = assessment.set_aside().find(|it| it.check == Check::Limits);
-        let (grade, deciding_check) = match assessment.standing() {
-            RunStanding::Met => (Grade::Met, unmeasured_limit),
-            // A missed limit needs no explanation, because the table shows it beside the metric.
-            RunStanding::Missed(outcome) if outcome.check == Check::Limits => (Grade::Missed, None),
-            RunStanding::Missed(outcome) => (Grade::Missed, Some(outcome)),
-            RunStanding::Invalid(outcome) => (Grade::Invalid, Some(outcome)),
-            RunStanding::Unknown(outcome) => (Grade::Unknown, Some(outcome)),
-        };
+        let (grade, deciding_check) = grade_with_check(assessment);
 
         // If the run was cut short, the checkers' findings may be an artifact of that.
         let cut_short = assessment.not_passed_if_strict().into_iter().find(|it| it.check == Check::Completed);
@@ -361,7 +364,7 @@ impl<'a> GradeReasons<'a> {
 
         let shortcoming = if grade == Grade::Missed {
             deciding_check.map(CheckOutcome::summary)
-        } else if unmeasured_limit.is_some() {
+        } else if unmeasured_limit(assessment).is_some() {
             Some("the machine was too busy".to_owned())
         } else if challenge.lacks_throughput(assessment) {
             Some("too few operations".to_owned())
@@ -370,4 +373,21 @@ impl<'a> GradeReasons<'a> {
         };
         Self { grade, shown_check: deciding_check, shortcoming }
     }
+}
+
+/// Returns the judge's grade of a run, and the check that explains the grade, if it needs an explanation.
+fn grade_with_check(assessment: &Assessment) -> (Grade, Option<&CheckOutcome>) {
+    match assessment.standing() {
+        RunStanding::Met => (Grade::Met, unmeasured_limit(assessment)),
+        // A missed limit needs no explanation, because the table shows it beside the metric.
+        RunStanding::Missed(outcome) if outcome.check == Check::Limits => (Grade::Missed, None),
+        RunStanding::Missed(outcome) => (Grade::Missed, Some(outcome)),
+        RunStanding::Invalid(outcome) => (Grade::Invalid, Some(outcome)),
+        RunStanding::Unknown(outcome) => (Grade::Unknown, Some(outcome)),
+    }
+}
+
+/// Returns the check of the limits if the judge set it aside, because the workbench was too late with its deliveries.
+fn unmeasured_limit(assessment: &Assessment) -> Option<&CheckOutcome> {
+    assessment.set_aside().find(|it| it.check == Check::Limits)
 }

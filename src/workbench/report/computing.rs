@@ -19,6 +19,22 @@ const MIN_BACKLOG: Duration = Duration::from_millis(100);
 /// Returns a warning if a node computed for so long that the latencies are in doubt. `remedy` says
 /// how to run the test in real time.
 pub fn warning(config: &TestConfig, outcome: &Outcome, judgement: &Judgement, remedy: &str) -> Option<String> {
+    let HostBacklog { host, behind } = meaningful_backlog(config, outcome)?;
+    if behind < tolerated_backlog(challenge_metrics(config, judgement)) {
+        return None;
+    }
+
+    let proviso = if has_virtual_options(config) { ", and leave out the options that need virtual time" } else { "" };
+    Some(format!(
+        "Computing takes no virtual time, so the latencies of this test are in doubt: {} used so much CPU time \
+         that it would fall about {:.1} s behind on this machine. To check in real time, {remedy}{proviso}.",
+        config.hosts()[host],
+        behind.as_secs_f64(),
+    ))
+}
+
+/// Returns the longest backlog of any host, unless it says nothing about a run in real time.
+fn meaningful_backlog(config: &TestConfig, outcome: &Outcome) -> Option<HostBacklog> {
     // Only Maelstrom's tests have limits on latency, and can run in real time.
     if !config.guarantees().speaks_maelstrom {
         return None;
@@ -27,23 +43,7 @@ pub fn warning(config: &TestConfig, outcome: &Outcome, judgement: &Judgement, re
     if config.processors > 1 && !outcome.extended.is_exact {
         return None;
     }
-
-    let HostBacklog { host, behind } = outcome.longest_backlog?;
-    let challenge_metrics = match judgement.assessment() {
-        Some(assessment) if Challenge::measures(config) => Some(Metrics::of(&assessment.results)),
-        _ => None,
-    };
-    if behind < tolerated_backlog(challenge_metrics) {
-        return None;
-    }
-
-    Some(format!(
-        "Computing takes no virtual time, so the latencies of this test are in doubt: {} used so much CPU time \
-         that it would fall about {:.1} s behind on this machine. To check in real time, {remedy}{}.",
-        config.hosts()[host],
-        behind.as_secs_f64(),
-        if has_virtual_options(config) { ", and leave out the options that need virtual time" } else { "" },
-    ))
+    outcome.longest_backlog
 }
 
 /// Returns whether a valid test uses options that need virtual time. To find out, it validates a copy of the test that
@@ -58,22 +58,30 @@ fn has_virtual_options(config: &TestConfig) -> bool {
     !real_time_test.problems().is_empty()
 }
 
+/// Returns the metrics of a checked test to which the limits of the efficiency challenges apply.
+fn challenge_metrics(config: &TestConfig, judgement: &Judgement) -> Option<Metrics> {
+    let assessment = judgement.assessment()?;
+    if Challenge::is_efficiency_test(config) { Some(Metrics::of(&assessment.results)) } else { None }
+}
+
 /// Returns how far a node may fall behind before a client could time out, or the run could miss the latency limit of a
 /// challenge that it has met. `metrics` is `None` if the challenges' limits do not apply.
 fn tolerated_backlog(metrics: Option<Metrics>) -> Duration {
     let Some(metrics) = metrics else { return SHORTEST_TIMEOUT };
-    let met_challenges = Challenge::efficiency().filter(|challenge| metrics.meet(&challenge.limits));
+    let margins = Challenge::efficiency().filter_map(|challenge| latency_margin(&metrics, &challenge.limits));
+    margins.min().unwrap_or(SHORTEST_TIMEOUT).clamp(MIN_BACKLOG, SHORTEST_TIMEOUT)
+}
 
-    let mut smallest_margin = SHORTEST_TIMEOUT;
-    for Challenge { limits, .. } in met_challenges {
-        let median = limits.median_ms.zip(metrics.median_ms);
-        let max = limits.max_ms.zip(metrics.max_ms);
-        for (limit_ms, measured_ms) in [median, max].into_iter().flatten() {
-            let margin = Duration::from_secs_f64((limit_ms - measured_ms) / 1e3);
-            smallest_margin = smallest_margin.min(margin);
-        }
+/// Returns by how much the latencies may grow until one reaches its limit. Returns `None` if the `metrics` already miss
+/// the `limits`, or if no latency is limited.
+fn latency_margin(metrics: &Metrics, limits: &Metrics) -> Option<Duration> {
+    if !metrics.meet(limits) {
+        return None;
     }
-    smallest_margin.max(MIN_BACKLOG)
+    let median = limits.median_ms.zip(metrics.median_ms);
+    let max = limits.max_ms.zip(metrics.max_ms);
+    let latencies = [median, max].into_iter().flatten();
+    latencies.map(|(limit_ms, measured_ms)| Duration::from_secs_f64((limit_ms - measured_ms) / 1e3)).min()
 }
 
 #[cfg(test)]

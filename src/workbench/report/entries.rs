@@ -3,7 +3,7 @@
 //! The file is the user's, and may be mounted or open elsewhere, so it is edited in place. A lock keeps other
 //! `gloomers` processes out, and Ctrl-C waits for the end of the edit.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::Path;
 
@@ -22,28 +22,36 @@ pub(super) fn write_whole(path: &Path, write: impl FnOnce() -> io::Result<()>) -
     if is_rewritable(path) { shutdown::postponed(write) } else { write() }
 }
 
-/// Writes an entry in place of `draft`, or at the end if `draft` is empty or not in the file. `make_entry` gets the
-/// size of the file without the draft. The new entry is stored in `draft`, so that the next call replaces it.
-pub(super) fn put(path: &Path, draft: &mut String, make_entry: impl FnOnce(u64) -> String) -> io::Result<()> {
+/// Runs `write` if the user has requested a `file`. Returns an error message on failure.
+pub(super) fn write_requested(file: Option<&Path>, write: impl FnOnce(&Path) -> io::Result<()>) -> Option<String> {
+    let path = file?;
+    match write(path) {
+        Ok(()) => None,
+        Err(error) => Some(format!("cannot write {}: {error}", path.display())),
+    }
+}
+
+/// Waits for an exclusive lock, which lasts until `file` is closed.
+pub(super) fn lock_if_supported(file: &File) {
+    // A file system without locks is still safe for one process at a time.
+    retry_on_intr(|| flock(file, FlockOperation::LockExclusive)).ok();
+}
+
+/// Writes a new entry in place of `entry`, or at the end if `entry` is empty or not in the file. `make_entry` gets the
+/// size of the other entries in bytes. The new entry is stored in `entry`, so that the next call replaces it.
+pub(super) fn put(path: &Path, entry: &mut String, make_entry: impl FnOnce(u64) -> String) -> io::Result<()> {
     let mut file = OpenOptions::new().create(true).append(true).open(path)?;
     if is_rewritable(path) {
-        // A file system without locks is still safe for one process at a time.
-        retry_on_intr(|| flock(&file, FlockOperation::LockExclusive)).ok();
+        lock_if_supported(&file);
     }
 
-    let Some(DraftPosition { start, later_entries }) = find_draft(path, draft)? else {
-        *draft = make_entry(file.metadata()?.len());
-        return write_whole(path, || file.write_all(draft.as_bytes()));
-    };
-
-    let size_without_draft = start + later_entries.len() as u64;
-    *draft = make_entry(size_without_draft);
-    let tail = [draft.as_bytes(), &later_entries].concat();
-    write_whole(path, || {
-        // The file is in append mode, so the write continues where the file was truncated.
-        file.set_len(start)?;
-        file.write_all(&tail)
-    })
+    if let Some(draft) = find_draft(path, entry)? {
+        *entry = make_entry(draft.size_of_other_entries());
+        write_whole(path, || draft.overwrite(&mut file, entry))
+    } else {
+        *entry = make_entry(file.metadata()?.len());
+        write_whole(path, || file.write_all(entry.as_bytes()))
+    }
 }
 
 /// The place of a draft in its file.
@@ -52,6 +60,19 @@ struct DraftPosition {
     start: u64,
     /// The contents of the file after the draft.
     later_entries: Vec<u8>,
+}
+
+impl DraftPosition {
+    const fn size_of_other_entries(&self) -> u64 {
+        self.start + self.later_entries.len() as u64
+    }
+
+    /// Replaces the draft with `entry`. `file` must be in append mode, so that writing continues where it is truncated.
+    fn overwrite(&self, file: &mut File, entry: &str) -> io::Result<()> {
+        let tail = [entry.as_bytes(), &self.later_entries].concat();
+        file.set_len(self.start)?;
+        file.write_all(&tail)
+    }
 }
 
 /// Finds the last occurrence of `draft` in a file. An empty draft is never found.

@@ -25,7 +25,6 @@ pub fn append(file: Option<&Path>, json: impl FnOnce() -> String) -> Option<Stri
 
 /// Like [`append`], but the line takes the place of `draft`, and is stored there.
 pub(super) fn replace(file: Option<&Path>, draft: &mut String, json: impl FnOnce() -> String) -> Option<String> {
-    let file = file?;
-    let error = entries::put(file, draft, |_| Filter::default().apply(&json()) + "\n").err()?;
-    Some(format!("cannot write {}: {error}", file.display()))
+    let make_line = |_size| Filter::default().apply(&json()) + "\n";
+    entries::write_requested(file, |path| entries::put(path, draft, make_line))
 }

@@ -99,14 +99,21 @@ impl Suite {
             cases.push(Case { name: "run".to_owned(), result: CaseResult::Undecided(details) });
         }
 
-        let explanation: String = explained.iter().flat_map(|line| ["\n", line]).collect();
-        let mut output = Vec::new();
-        if let Some(first_failure) = cases.iter_mut().find_map(Case::failure_mut) {
-            first_failure.text.push_str(&explanation);
-        } else if !explanation.is_empty() {
-            output.push(explanation);
+        let mut suite = Self { name, seed: None, seconds: None, cases, output: Vec::new() };
+        suite.attach_explanation(explained);
+        suite
+    }
+
+    /// Appends `lines` to the first failed or undecided case, or to the suite's output if there is no such case.
+    fn attach_explanation(&mut self, lines: &[String]) {
+        if lines.is_empty() {
+            return;
         }
-        Self { name, seed: None, seconds: None, cases, output }
+        let explanation = format!("\n{}", lines.join("\n"));
+        match self.cases.iter_mut().find_map(Case::failure_mut) {
+            Some(first_failure) => first_failure.text.push_str(&explanation),
+            None => self.output.push(explanation),
+        }
     }
 
     /// Returns the verdict that a CI system reads from the suite.
@@ -194,10 +201,10 @@ impl Counts {
 
 /// Writes the suites to `file`, if given, replacing any existing file. Returns an error message on failure.
 pub fn write(suites: &[Suite], file: Option<&Path>) -> Option<String> {
-    let file = file?;
-    let text = document(suites);
-    let error = entries::write_whole(file, || fs::write(file, text)).err()?;
-    Some(format!("cannot write {}: {error}", file.display()))
+    entries::write_requested(file, |path| {
+        let text = document(suites);
+        entries::write_whole(path, || fs::write(path, text))
+    })
 }
 
 fn document(suites: &[Suite]) -> String {

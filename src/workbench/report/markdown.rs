@@ -9,7 +9,7 @@ use gossip_gloomers_checker::check::stats::OutcomeCounts;
 use gossip_gloomers_checker::quote::{one_line, truncate_chars};
 use gossip_gloomers_checker::words::counted;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::judge::{Assessment, Results};
+use gossip_gloomers_simulator::judge::{Assessment, CheckOutcome, Results};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::entries;
@@ -52,9 +52,8 @@ impl RunSummary<'_> {
 
     /// Like [`Self::write`], but the summary takes the place of `draft`, and is stored there.
     pub(super) fn replace(&self, file: Option<&Path>, draft: &mut String) -> Option<String> {
-        let file = file?;
-        let error = entries::put(file, draft, |size| fitting(&self.text(), size).to_owned()).err()?;
-        Some(format!("cannot write {}: {error}", file.display()))
+        let make_section = |size| part_that_fits(&self.text(), size).to_owned();
+        entries::write_requested(file, |path| entries::put(path, draft, make_section))
     }
 
     fn text(&self) -> String {
@@ -67,31 +66,19 @@ impl RunSummary<'_> {
 
 /// Appends a section to `file`, if given. Returns an error message on failure.
 pub fn write(file: Option<&Path>, section: impl FnOnce() -> String) -> Option<String> {
-    let file = file?;
-    let error = append(file, &section()).err()?;
-    Some(format!("cannot write {}: {error}", file.display()))
+    entries::write_requested(file, |path| append(path, &section()))
 }
 
 /// Formats a heading with the verdict, then the reason why the run is `broken`, its figures, its failed checks and the
 /// `explained` lines. `title` is Markdown, and is not escaped.
 pub fn section(title: &str, assessment: Option<&Assessment>, broken: Option<&str>, explained: &[String]) -> String {
-    let verdict = assessment.map_or("no verdict", |it| it.conclusion().word);
-    let mark = match assessment {
-        None | Some(Assessment { verdict: Verdict::False | Verdict::Unknown, .. }) => "❌",
-        Some(assessment) if assessment.is_valid() => "✅",
-        Some(_) => "⚠️",
-    };
-    let mut text = format!("### {mark} {title}: {verdict}\n\n");
-
+    let mut text = heading(title, assessment);
     if let Some(why) = broken {
         writeln!(text, "{}\n", escape(&truncate_chars(why, MAX_LINE))).expect(INFALLIBLE);
     }
     if let Some(assessment) = assessment {
         text.push_str(&table(&assessment.results));
-        for outcome in assessment.not_passed().chain(&assessment.strict_findings) {
-            let reason = escape(&truncate_chars(&outcome.reason(), MAX_LINE));
-            writeln!(text, "- **{}**: {reason}", outcome.check.name()).expect(INFALLIBLE);
-        }
+        text.extend(assessment.not_passed().chain(&assessment.strict_findings).map(check_item));
     }
     if !explained.is_empty() {
         text.push('\n');
@@ -99,6 +86,23 @@ pub fn section(title: &str, assessment: Option<&Assessment>, broken: Option<&str
     }
     text.push('\n');
     text
+}
+
+/// Formats a heading that shows the verdict as a mark and as a word.
+fn heading(title: &str, assessment: Option<&Assessment>) -> String {
+    let verdict = assessment.map_or("no verdict", |it| it.conclusion().word);
+    let mark = match assessment {
+        None | Some(Assessment { verdict: Verdict::False | Verdict::Unknown, .. }) => "❌",
+        Some(assessment) if assessment.is_valid() => "✅",
+        Some(_) => "⚠️",
+    };
+    format!("### {mark} {title}: {verdict}\n\n")
+}
+
+/// Formats the finding of a check as a list item.
+fn check_item(outcome: &CheckOutcome) -> String {
+    let reason = escape(&truncate_chars(&outcome.reason(), MAX_LINE));
+    format!("- **{}**: {reason}\n", outcome.check.name())
 }
 
 /// Formats an explanation as a code block of at most [`MAX_LINES`] lines, which ends with the [`LAST_LINES`].
@@ -131,17 +135,20 @@ fn table(results: &Results) -> String {
     }
 
     let (names, cells): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
-    format!("| {} |\n|{}\n| {} |\n\n", names.join(" | "), "--:|".repeat(names.len()), cells.join(" | "))
+    let header = names.join(" | ");
+    let right_alignments = "--:|".repeat(names.len());
+    let row = cells.join(" | ");
+    format!("| {header} |\n|{right_alignments}\n| {row} |\n\n")
 }
 
 /// Appends a section to a summary file, creating the file if necessary. If the file is nearly full, only the section's
 /// heading is appended; if it is full, nothing is.
 pub fn append(path: &Path, section: &str) -> io::Result<()> {
-    entries::put(path, &mut String::new(), |size| fitting(section, size).to_owned())
+    entries::put(path, &mut String::new(), |size| part_that_fits(section, size).to_owned())
 }
 
 /// Returns the part of a section that fits into a summary file of `size` bytes.
-fn fitting(section: &str, size: u64) -> &str {
+fn part_that_fits(section: &str, size: u64) -> &str {
     let size_after = |text: &str| size + text.len() as u64;
     let heading = section.split_inclusive("\n\n").next().unwrap_or_default();
     if size_after(section) <= MAX_DETAILED {

@@ -77,9 +77,7 @@ impl<'a> Operations<'a> {
         for (invocation, completion) in history.pairs() {
             let Process::Client(process) = invocation.process else { continue };
             let name = intern(&mut names, &invocation.f);
-            let kind = completion.map_or(OpKind::Info, |op| op.kind);
-            let outcome = OUTCOMES.iter().position(|outcome| *outcome == kind).expect("a completion has an outcome");
-
+            let outcome = outcome_index(completion.map_or(OpKind::Info, |op| op.kind));
             let start_us = time_us(invocation);
             points.push(Point {
                 name,
@@ -107,13 +105,18 @@ impl<'a> Operations<'a> {
         let mut drawn: Vec<_> = always_drawn.iter().collect();
         let mut occupied_cells = HashSet::new();
         for point in sampled {
-            let column = point.start_us.saturating_mul(COLUMNS) / self.end_us.max(1);
-            let cell = (point.name, point.outcome, column, row(point.took_us));
-            if occupied_cells.insert(cell) {
+            let cell = (point.name, point.outcome, self.column(point.start_us), row(point.took_us));
+            let is_first_in_cell = occupied_cells.insert(cell);
+            if is_first_in_cell {
                 drawn.push(point);
             }
         }
         drawn
+    }
+
+    /// Returns the grid column for a time. The time axis is linear, and ends with the history.
+    fn column(&self, time_us: i64) -> i64 {
+        time_us.saturating_mul(COLUMNS) / self.end_us.max(1)
     }
 
     /// Returns the latency [`QUANTILES`] of the operations invoked in each window, or `None` for an empty window.
@@ -121,7 +124,7 @@ impl<'a> Operations<'a> {
         let window_us = self.window_us();
         let mut latencies = vec![Vec::new(); self.window_count()];
         for point in &self.points {
-            latencies[index(point.start_us / window_us)].push(point.took_us);
+            latencies[window_index(point.start_us, window_us)].push(point.took_us);
         }
         Windows { window_us, values: latencies.into_iter().map(latency_quantiles).collect() }
     }
@@ -133,7 +136,7 @@ impl<'a> Operations<'a> {
         let mut values = vec![vec![[0.0; OUTCOMES.len()]; self.names.len()]; self.window_count()];
         for point in &self.points {
             let completed_us = point.start_us + point.took_us;
-            let window = index(completed_us / window_us).min(values.len() - 1);
+            let window = window_index(completed_us.min(self.end_us), window_us);
             values[window][point.name][point.outcome] += 1.0 / seconds(window_us);
         }
         Windows { window_us, values }
@@ -147,8 +150,12 @@ impl<'a> Operations<'a> {
     }
 
     fn window_count(&self) -> usize {
-        index(self.end_us / self.window_us()) + 1
+        window_index(self.end_us, self.window_us()) + 1
     }
+}
+
+fn outcome_index(kind: OpKind) -> usize {
+    OUTCOMES.iter().position(|outcome| *outcome == kind).expect("a completion has an outcome")
 }
 
 const fn time_us(op: &Op) -> i64 {
@@ -166,9 +173,11 @@ fn intern<'a>(names: &mut Vec<&'a str>, name: &'a str) -> usize {
 
 /// Returns the [`QUANTILES`] of the latencies, unless there are no latencies.
 fn latency_quantiles(mut latencies: Vec<i64>) -> Option<[i64; QUANTILES.len()]> {
+    if latencies.is_empty() {
+        return None;
+    }
     latencies.sort_unstable();
-    let last_index = latencies.len().checked_sub(1)?;
-    Some(QUANTILES.map(|quantile| latencies[quantile_index(latencies.len(), quantile).min(last_index)]))
+    Some(QUANTILES.map(|quantile| latencies[quantile_index(latencies.len(), quantile)]))
 }
 
 /// Returns the grid row for a latency. The latency axis is logarithmic.
@@ -181,6 +190,7 @@ fn row(took_us: i64) -> i64 {
     ((took_us.max(1) as f64).log10() * ROWS_PER_DECADE) as i64
 }
 
+/// Returns the index of a quantile among `count` sorted values. `count` must not be 0.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_precision_loss,
@@ -188,7 +198,8 @@ fn row(took_us: i64) -> i64 {
     reason = "an index below the number of operations"
 )]
 fn quantile_index(count: usize, quantile: f64) -> usize {
-    (count as f64 * quantile) as usize
+    let index = (count as f64 * quantile) as usize;
+    index.min(count - 1)
 }
 
 /// Converts microseconds to seconds.
@@ -197,8 +208,9 @@ pub(super) fn seconds(us: i64) -> f64 {
     us as f64 / 1e6
 }
 
-fn index(window: i64) -> usize {
-    usize::try_from(window.max(0)).expect("the number of windows is small")
+/// Returns the index of the window that contains a time. Negative times belong to the first window.
+fn window_index(time_us: i64, window_us: i64) -> usize {
+    usize::try_from(time_us.max(0) / window_us).expect("the number of windows is small")
 }
 
 #[cfg(test)]

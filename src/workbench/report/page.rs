@@ -87,21 +87,25 @@ struct Page<'a> {
     /// The quoted texts of nodes whose backticks do not mark code.
     verbatim: BTreeSet<String>,
     /// The group of each explanation. Similar explanations share a group.
-    causes: Vec<usize>,
+    #[serde(rename = "causes")]
+    explanation_groups: Vec<usize>,
     /// The indices of the explanations that are about routine exceptions.
     routine: Vec<usize>,
-    unexplained: usize,
+    #[serde(rename = "unexplained")]
+    omitted_findings: usize,
     /// The introduction and the command of the next step.
     next_step: Option<[&'a str; 2]>,
     /// The other files in the run's folder.
     files: &'a [String],
     setting: Vec<(&'static str, String)>,
     /// The size of the plan, such as "1 operation", if the test has one. Final reads do not count.
-    planned: Option<String>,
+    #[serde(rename = "planned")]
+    plan_size: Option<String>,
     results: Option<Value>,
     challenges: Vec<(&'static str, Metrics)>,
     /// Whether the limits of the challenges apply to the run.
-    challenged: bool,
+    #[serde(rename = "challenged")]
+    is_efficiency_test: bool,
     end_us: i64,
     /// The end of the main phase, if it is known.
     main_us: Option<i64>,
@@ -112,7 +116,8 @@ struct Page<'a> {
     quantiles: Quantiles,
     rates: Windows<Vec<[f64; OUTCOMES.len()]>>,
     faults: Vec<FaultBand>,
-    cuts: Vec<NamedPartition<'a>>,
+    #[serde(rename = "cuts")]
+    partitions: Vec<NamedPartition<'a>>,
     outages: Vec<Outage>,
     /// The stable latency of each set element. `stale_values` holds the elements in the same order.
     staleness_ms: Vec<i64>,
@@ -183,13 +188,7 @@ struct NodeStderr<'a> {
 fn node_stderr(journal: &Journal) -> Vec<NodeStderr<'_>> {
     let mut outputs = Vec::new();
     for (node, Stderr { text, times, left, .. }) in journal.stderr() {
-        let mut after_us = Vec::with_capacity(times.len());
-        let mut previous_us = 0;
-        for time in times {
-            let time_us = journal.us(*time);
-            after_us.push(time_us - previous_us);
-            previous_us = time_us;
-        }
+        let after_us = compress::deltas(times.iter().map(|time| journal.us(*time)));
         outputs.push(NodeStderr { node, after_us, text, left: *left });
     }
     outputs
@@ -209,10 +208,10 @@ impl CompressedParts {
     pub(super) fn of(run: &Run<'_>) -> io::Result<Self> {
         let (messages, bodies) = MessageColumns::of(run.outcome);
         Ok(Self {
-            messages: compress::encode(&serde_json::to_vec(&messages)?)?,
+            messages: compress::encode_json(&messages)?,
             bodies: compress::encode(bodies.texts.as_bytes())?,
-            lists: compress::encode(&serde_json::to_vec(&bodies.lists)?)?,
-            stderr: compress::encode(&serde_json::to_vec(&node_stderr(&run.outcome.journal))?)?,
+            lists: compress::encode_json(&bodies.lists)?,
+            stderr: compress::encode_json(&node_stderr(&run.outcome.journal))?,
         })
     }
 }
@@ -300,16 +299,16 @@ impl<'a> Page<'a> {
             explanations: findings.for_page(),
             opening,
             verbatim: verbatim_texts(findings, &outcome.journal),
-            causes: findings.groups(),
+            explanation_groups: findings.groups(),
             routine,
-            unexplained: findings.omitted,
+            omitted_findings: findings.omitted,
             next_step: next_step.map(|step| [step.introduction.as_str(), step.command.as_str()]),
             files,
             setting: setting(run),
-            planned: plan_size(config),
+            plan_size: plan_size(config),
             results: assessment.map(|assessment| abridged(&assessment.to_edn())),
             challenges: Challenge::efficiency().map(|challenge| (challenge.name, challenge.limits)).collect(),
-            challenged: Challenge::measures(config),
+            is_efficiency_test: Challenge::is_efficiency_test(config),
             end_us: operations.end_us,
             main_us: main_us(run),
             clients: config.concurrency,
@@ -319,8 +318,8 @@ impl<'a> Page<'a> {
             quantiles: Quantiles { levels: QUANTILES, windows: operations.quantiles() },
             rates: operations.rates(),
             faults: fault_bands(faults, operations.end_us),
-            cuts: faults.partitions.iter().map(|cut| NamedPartition { name: cut.name(), cut }).collect(),
-            outages: faults.outages.iter().cloned().chain(deaths(&outcome.journal)).collect(),
+            partitions: faults.partitions.iter().map(|cut| NamedPartition { name: cut.name(), cut }).collect(),
+            outages: outages(faults, &outcome.journal),
             staleness_ms,
             stale_values,
             links: links(&outcome.journal, &lanes),
@@ -341,7 +340,7 @@ fn fault_bands(faults: &Faults, history_end_us: i64) -> Vec<FaultBand> {
     let mut bands = Vec::new();
     for (fault, spans) in faults.spans.injections() {
         // The spans of one injection start together, but may end separately.
-        let first = &spans[0];
+        let first = spans.first().expect("an injection has a span");
         let end_times_us = spans.iter().map(|span| span.over().map_or(history_end_us, HistoryPoint::us));
         let end_us = end_times_us.fold(0, i64::max);
         bands.push((fault.name(), first.target.clone(), first.start.us(), end_us));
@@ -358,25 +357,33 @@ fn data_elements(page: &str) -> Option<&str> {
 
 /// Returns the indices of the explanations that the page presents as routine exceptions instead of as findings. Either
 /// all exceptions of a run are routine, or none is.
-///
-/// They are routine in a valid run. They are also routine if the run tests servers and has another finding, because
-/// servers log exceptions whenever a peer is unreachable. That does not apply to a Maelstrom node, where an exception
-/// may have caused the failure by ending the thread that gossips.
 fn routine_exceptions(run: &Run<'_>) -> Vec<usize> {
+    if !are_exceptions_routine(run) {
+        return Vec::new();
+    }
+    let explanations = &run.findings.explanations;
+    (0..explanations.len()).filter(|index| explanations[*index].topic == Topic::Exception).collect()
+}
+
+/// Returns whether the exceptions of a run are unlikely to have caused a failure.
+///
+/// Exceptions are routine in a valid run, and if the run tests servers and has another finding, because servers log
+/// exceptions whenever a peer is unreachable. In a Maelstrom node, an exception may have ended the thread that gossips.
+fn are_exceptions_routine(run: &Run<'_>) -> bool {
     let explanations = &run.findings.explanations;
     let is_valid = run.assessment.is_some_and(Assessment::is_valid);
     let has_servers = !run.config.guarantees().speaks_maelstrom || !run.outcome.journal.transfers().is_empty();
     let has_other_finding = explanations.iter().any(|it| it.topic != Topic::Exception && !it.topic.is_cause());
-    let are_routine = is_valid || (has_servers && has_other_finding);
-    if !are_routine {
-        return Vec::new();
-    }
-    (0..explanations.len()).filter(|index| explanations[*index].topic == Topic::Exception).collect()
+    is_valid || (has_servers && has_other_finding)
 }
 
-/// Returns an outage for each crashed node, so that the page draws it like a killed node.
-fn deaths(journal: &Journal) -> impl Iterator<Item = Outage> {
-    journal.crashes().iter().map(|CrashRecord { at, node, .. }| Outage::new(node, OutageKind::Killed, journal.us(*at)))
+/// Returns the outages that `faults` caused, and one for each crashed node, which the page draws like a killed node.
+fn outages(faults: &Faults, journal: &Journal) -> Vec<Outage> {
+    let mut outages = faults.outages.clone();
+    for CrashRecord { at, node, .. } in journal.crashes() {
+        outages.push(Outage::new(node, OutageKind::Killed, journal.us(*at)));
+    }
+    outages
 }
 
 /// Arranges the operations that the page draws in columns.
@@ -410,7 +417,8 @@ pub(super) fn brief(value: &Value) -> String {
         && ints.len() > MAX_ELEMENTS
     {
         let shown = ints.iter().take(MAX_ELEMENTS).map(Value::Int).collect::<Value>().to_string();
-        return format!("{} …] ({} elements)", shown.trim_end_matches(']'), ints.len());
+        let unclosed_list = shown.trim_end_matches(']');
+        return format!("{unclosed_list} …] ({} elements)", ints.len());
     }
     truncate_chars(&value.to_string(), MAX_VALUE_CHARS)
 }
@@ -419,13 +427,15 @@ pub(super) fn brief(value: &Value) -> String {
 /// stable latencies in milliseconds, and the elements as JSON. Both are empty for a workload without a set.
 fn staleness(run: &Run<'_>) -> (Vec<i64>, Vec<String>) {
     let elements = set_full::stable_elements(&run.outcome.history);
-    let sample_size = elements.len().min(MAX_LATENCIES);
+    evenly_spaced(&elements, MAX_LATENCIES).map(|element| (element.latency_ms, element.value.to_json())).unzip()
+}
 
-    // The sample is evenly spaced, and includes the first and the last element.
-    let last_index = elements.len().saturating_sub(1);
-    let intervals = sample_size.saturating_sub(1).max(1);
-    let sample = (0..sample_size).map(|step| &elements[step * last_index / intervals]);
-    sample.map(|element| (element.latency_ms, element.value.to_json())).unzip()
+/// Picks at most `max_count` of the `items` at even intervals, from the first item to the last.
+fn evenly_spaced<T>(items: &[T], max_count: usize) -> impl Iterator<Item = &T> {
+    let count = items.len().min(max_count);
+    let last_index = items.len().saturating_sub(1);
+    let intervals = count.saturating_sub(1).max(1);
+    (0..count).map(move |step| &items[step * last_index / intervals])
 }
 
 /// Returns the end of the main phase, after which faults are healed and the final reads happen.

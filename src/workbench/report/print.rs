@@ -29,18 +29,15 @@ pub fn print_ending(
     screen: Screen,
     SelectedFindings { finding, context, timeline }: &SelectedFindings,
     next_step: &[ReportLine],
-    Footer { folder, page }: &Footer,
+    footer: &Footer,
     closing: &str,
 ) -> io::Result<()> {
     let Some(finding) = finding else {
-        // There is no finding to keep on the screen, so the paths of the folder and the page are printed together.
-        let mut lines = [&context[..], timeline, next_step].concat();
-        if !lines.is_empty() && !folder.is_empty() {
-            lines.push(ReportLine::Blank);
-        }
-        return writeln!(out, "{}{folder}{page}\n{closing}", wrap_lines(screen, &lines));
+        let lines = [&context[..], timeline, next_step].concat();
+        return print_without_finding(out, screen, &lines, footer, closing);
     };
 
+    let Footer { folder, page } = footer;
     print_lines(out, screen, context)?;
     if !folder.is_empty() {
         write!(out, "\n{folder}")?;
@@ -51,6 +48,18 @@ pub fn print_ending(
     let next_step = wrap_lines(screen.or_small_terminal(), next_step);
     let last_lines = format!("{next_step}{page}\n{closing}\n");
     print_finding(out, screen, finding, &last_lines)
+}
+
+/// Prints the end of a report that has no finding to keep on the screen, so the folder and the page stand together.
+fn print_without_finding(
+    out: &mut dyn Write,
+    screen: Screen,
+    lines: &[ReportLine],
+    Footer { folder, page }: &Footer,
+    closing: &str,
+) -> io::Result<()> {
+    let blank_line = if lines.is_empty() || folder.is_empty() { "" } else { "\n" };
+    writeln!(out, "{}{blank_line}{folder}{page}\n{closing}", wrap_lines(screen, lines))
 }
 
 /// Prints a finding, followed by `last_lines`. If they need more than [`MAX_LAST_ROWS`] together, the details of the
@@ -107,13 +116,19 @@ fn wrap_step(screen: Screen, step: &str) -> String {
     if fits_on_one_line {
         return wrapped;
     }
-    // The separator consists of spaces, so the search must skip the step's indentation.
-    let Some((_, source)) = step.trim_start().split_once(SOURCE_SEPARATOR) else { return wrapped };
+    let Some((place, source)) = split_place_and_source(step) else { return wrapped };
 
-    let place = step.strip_suffix(source).expect("the source ends the step").trim_end();
     let source_line = format!("{:indent$}{SOURCE_SEPARATOR}{source}", "");
     let source_indent = indent + SOURCE_SEPARATOR.len();
     format!("{}\n{}", screen.wrap(place, indent), screen.wrap(&source_line, source_indent))
+}
+
+/// Splits a step that quotes source text into the indented place and the source text.
+fn split_place_and_source(step: &str) -> Option<(&str, &str)> {
+    // The separator consists of spaces, so the search must skip the step's indentation.
+    let (_, source) = step.trim_start().split_once(SOURCE_SEPARATOR)?;
+    let place = step.strip_suffix(source).expect("the source ends the step").trim_end();
+    Some((place, source))
 }
 
 #[cfg(test)]

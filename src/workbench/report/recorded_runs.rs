@@ -9,7 +9,7 @@ use gossip_gloomers_checker::check::{Availability, CheckerOptions, SearchBudget,
 use gossip_gloomers_checker::edn::{self, Value};
 use gossip_gloomers_checker::history::{self, Format, History, Op, OpKind};
 use gossip_gloomers_simulator::judge::testing::judge_history;
-use gossip_gloomers_simulator::judge::{Note, Standard, StoredRules, judge_stored};
+use gossip_gloomers_simulator::judge::{Assessment, Note, Standard, StoredRules, judge_stored};
 use gossip_gloomers_simulator::workload::{WorkloadKind, shape};
 use test_support::recordings::{Run, runs};
 
@@ -31,6 +31,14 @@ struct Recorded {
     run: Run,
     history: History,
     results: Value,
+}
+
+impl Recorded {
+    /// Judges the history by Maelstrom's standard, with the recorded options and message counts.
+    fn judge(&self) -> Assessment {
+        let Self { run, history, results } = self;
+        judge_history(kind(run), history, &options(run), Some(&counts(results)), Standard::Maelstrom)
+    }
 }
 
 /// All recorded runs. They are shared between tests because parsing them takes longer than judging them.
@@ -72,6 +80,7 @@ fn the_start_of_a_recorded_history_fails_only_if_the_whole_history_does() {
             settled += 1;
         }
     }
+    // The loop asserts nothing about a history in which no prefix fails.
     assert!(settled >= 6, "only {settled} verdicts were settled early");
 }
 
@@ -103,11 +112,8 @@ fn a_recorded_register_history_with_one_outdated_read_is_rejected_at_that_read()
             ops[position].value = outdated;
             let index = ops[position].index;
 
-            let report = linearizable::check(&ops.into_iter().collect(), &Value::Nil, &SearchBudget::default());
-            let violations = report.expect("well formed").keys.into_iter().filter_map(|key| {
-                if let KeyOutcome::Violation(violation) = key.outcome { Some(violation.op.index) } else { None }
-            });
-            assert_eq!(violations.collect::<Vec<_>>(), [index], "{}", run.name());
+            let altered: History = ops.into_iter().collect();
+            assert_eq!(unlinearizable_ops(&altered), [index], "{}", run.name());
             tried += 1;
         }
     }
@@ -116,6 +122,18 @@ fn a_recorded_register_history_with_one_outdated_read_is_rejected_at_that_read()
 
 /// The maximum number of reads to corrupt per recording.
 const MAX_OUTDATED: usize = 10;
+
+/// Returns the index of the violating operation of each key that is not linearizable.
+fn unlinearizable_ops(history: &History) -> Vec<u64> {
+    let report = linearizable::check(history, &Value::Nil, &SearchBudget::default()).expect("well formed");
+    let mut indices = Vec::new();
+    for key in report.keys {
+        if let KeyOutcome::Violation(violation) = key.outcome {
+            indices.push(violation.op.index);
+        }
+    }
+    indices
+}
 
 /// Finds the reads during which the register's value was certain. Returns the position of each read, with an older
 /// value that differs from the value it returned.
@@ -140,11 +158,9 @@ fn outdated_value(history: &History, reads: &[(usize, &Op)], position: usize) ->
 
     // The value is certain if the previous read returned it too, and no write overlaps the two reads.
     let (previous_position, previous_read) = earlier_reads().next_back()?;
-    if previous_read.value != read.value || !has_value(read) {
-        return None;
-    }
-    let previous_start = u64::try_from(history.partner(*previous_position)?).ok()?;
-    if may_have_changed(history, previous_start, read) {
+    let previous_invocation = &history.ops()[history.partner(*previous_position)?];
+    let repeats_value = has_value(read) && previous_read.value == read.value;
+    if !repeats_value || may_have_changed(history, previous_invocation.index, read) {
         return None;
     }
 
@@ -173,14 +189,18 @@ fn has_value(read: &Op) -> bool {
 
 /// Reads the message counts from Maelstrom's results.
 fn counts(results: &Value) -> Counts {
-    let traffic = |group: &str| {
-        let count = |key: &str| {
-            let count = results.get("net").and_then(|net| net.get(group)?.get(key)?.as_int());
-            usize::try_from(count.expect("recorded")).expect("a count")
-        };
-        Traffic { send: count("send-count"), recv: count("recv-count"), msg: count("msg-count") }
+    let net = results.get("net").expect("recorded");
+    let traffic_of = |group| traffic(net.get(group).expect("recorded"));
+    Counts { all: traffic_of("all"), clients: traffic_of("clients"), servers: traffic_of("servers") }
+}
+
+/// Reads the message counts of one group, such as the clients.
+fn traffic(group: &Value) -> Traffic {
+    let count = |key| {
+        let number = group.get(key).and_then(Value::as_int).expect("recorded");
+        usize::try_from(number).expect("a count")
     };
-    Counts { all: traffic("all"), clients: traffic("clients"), servers: traffic("servers") }
+    Traffic { send: count("send-count"), recv: count("recv-count"), msg: count("msg-count") }
 }
 
 /// Asserts that two results are equal, apart from our `:gloomers` entries. Maps are compared key by key, so that a
@@ -204,13 +224,16 @@ fn assert_same(ours: &Value, theirs: &Value, context: &str) {
 
 #[test]
 fn our_verdicts_and_statistics_equal_those_of_maelstrom() {
-    for Recorded { run, history, results } in RECORDED.iter().filter(|it| !it.run.workload().starts_with("txn-")) {
-        let context = run.name();
-        let ours = judge_history(kind(run), history, &options(run), Some(&counts(results)), Standard::Maelstrom);
-        assert_same(&ours.to_edn(), results, &context);
-        let invalid = run.is_invalid();
-        assert_eq!(ours.verdict, Verdict::from(!invalid), "{context}");
-        assert!(invalid || ours.strict_findings.is_empty(), "{context}: {:?}", ours.strict_findings);
+    for recorded in RECORDED.iter().filter(|it| !it.run.workload().starts_with("txn-")) {
+        let context = recorded.run.name();
+        let ours = recorded.judge();
+        assert_same(&ours.to_edn(), &recorded.results, &context);
+
+        let is_valid = !recorded.run.is_invalid();
+        assert_eq!(ours.verdict, Verdict::from(is_valid), "{context}");
+        if is_valid {
+            assert!(ours.strict_findings.is_empty(), "{context}: {:?}", ours.strict_findings);
+        }
     }
 }
 
@@ -241,24 +264,33 @@ fn sorted(value: Option<&Value>) -> Vec<String> {
 
 #[test]
 fn our_anomalies_equal_those_of_maelstrom() {
-    for Recorded { run, history, results } in RECORDED.iter().filter(|it| it.run.workload().starts_with("txn-")) {
-        let context = run.name();
-        let theirs = results.get("workload").expect("recorded");
-        let assessment = judge_history(kind(run), history, &options(run), Some(&counts(results)), Standard::Maelstrom);
-        assert_eq!(assessment.results.verdict(), Verdict::from(!run.is_invalid()), "{context}");
+    for recorded in RECORDED.iter().filter(|it| it.run.workload().starts_with("txn-")) {
+        let context = recorded.run.name();
+        let results = recorded.judge().results;
+        assert_eq!(results.verdict(), Verdict::from(!recorded.run.is_invalid()), "{context}");
 
-        let ours = without_extension(&assessment.results.workload.to_edn());
-        match (ours.get("anomalies"), theirs.get("anomalies")) {
-            (Some(our_anomalies), Some(their_anomalies)) if !their_anomalies.is_nil() => {
-                for key in ["valid?", "not", "also-not"] {
-                    let our_entry = ours.get(key).expect("present");
-                    let their_entry = theirs.get(key).expect("recorded");
-                    assert_same(our_entry, their_entry, &format!("{context} {key}"));
-                }
-                assert_equivalent_anomalies(our_anomalies, their_anomalies, &context);
-            }
-            _ => assert_same(&ours, theirs, &context),
+        let ours = without_extension(&results.workload.to_edn());
+        let theirs = recorded.results.get("workload").expect("recorded");
+        assert_equivalent_txn_results(&ours, theirs, &context);
+    }
+}
+
+/// Compares two results of a transactional workload. Results without anomalies must be equal.
+fn assert_equivalent_txn_results(ours: &Value, theirs: &Value, context: &str) {
+    match (ours.get("anomalies"), theirs.get("anomalies")) {
+        (Some(our_anomalies), Some(their_anomalies)) if !their_anomalies.is_nil() => {
+            assert_same_entries(ours, theirs, &["valid?", "not", "also-not"], context);
+            assert_equivalent_anomalies(our_anomalies, their_anomalies, context);
         }
+        _ => assert_same(ours, theirs, context),
+    }
+}
+
+fn assert_same_entries(ours: &Value, theirs: &Value, keys: &[&str], context: &str) {
+    for key in keys {
+        let our_entry = ours.get(key).expect("present");
+        let their_entry = theirs.get(key).expect("recorded");
+        assert_same(our_entry, their_entry, &format!("{context} {key}"));
     }
 }
 
@@ -317,13 +349,8 @@ fn histories_and_results_are_printed_as_jepsen_prints_them() {
 
 #[test]
 fn statistics_of_every_workload_equal_those_of_maelstrom() {
-    for Recorded { run, history, results: theirs } in RECORDED.iter() {
-        let ours =
-            judge_history(kind(run), history, &options(run), Some(&counts(theirs)), Standard::Maelstrom).to_edn();
-        for part in ["perf", "timeline", "exceptions", "stats", "availability", "net"] {
-            let our_part = ours.get(part).expect("present");
-            let their_part = theirs.get(part).expect("recorded");
-            assert_same(our_part, their_part, &format!("{} {part}", run.name()));
-        }
+    let keys = ["perf", "timeline", "exceptions", "stats", "availability", "net"];
+    for recorded in RECORDED.iter() {
+        assert_same_entries(&recorded.judge().to_edn(), &recorded.results, &keys, &recorded.run.name());
     }
 }

@@ -42,6 +42,7 @@ impl RegressionOffer {
                 );
                 Self { summary, command: Some(command), text: Some(toml) }
             }
+            // No seed is tried if there is no failure to look for.
             Regression::Unreliable(SeedTally { runs: 0, .. }) => {
                 Self::without_test("the minimal test has no failed check")
             }

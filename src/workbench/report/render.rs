@@ -8,6 +8,7 @@ use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::words::counted;
 use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_diagnosis::explain::ReportLine;
+use gossip_gloomers_diagnosis::findings::SelectedFindings;
 use gossip_gloomers_simulator::judge::{Assessment, Check, Conclusion, Judgement};
 use gossip_gloomers_simulator::network::{Muted, TrailingText};
 use gossip_gloomers_simulator::runner::activity::Activity;
@@ -24,7 +25,7 @@ use super::print::{print_ending, print_results};
 use super::run_report::{RunReport, cut_short, seconds};
 use super::screen::Screen;
 use super::store::RunFolder;
-use super::summary::{Footer, Summary, SummaryContext, closing, crash_summary, summary, warnings};
+use super::summary::{Footer, SummaryContext, closing, crash_header, summary, warnings};
 use super::{NextStep, Run};
 
 /// A subset of the paths that `--json-file`, `--junit` and `--markdown-file` name.
@@ -94,18 +95,9 @@ impl RunReport<'_> {
         let junit_file = to.select(options.junit.as_deref());
         let markdown_file = to.select(options.markdown.as_deref());
 
-        let mut lines = self.explained.lines();
-        if let Some(next_step) = &self.next_step {
-            lines.extend(next_step.lines());
-        }
-        let explained = &ReportLine::texts(&lines);
-        let suite = self.junit_suite(explained);
-        let markdown = RunSummary {
-            config: self.config,
-            assessment: self.judgement.assessment(),
-            broken: self.broken.as_deref(),
-            explained,
-        };
+        let explained = self.explanation_lines();
+        let suite = self.junit_suite(&explained);
+        let markdown = self.markdown_summary(&explained);
 
         let errors = [
             json_lines::replace(json_file, &mut drafts.json, || self.edn.to_json()),
@@ -117,6 +109,20 @@ impl RunReport<'_> {
         }
     }
 
+    /// Returns the explanations and the next step as plain text.
+    fn explanation_lines(&self) -> Vec<String> {
+        let mut lines = self.explained.lines();
+        if let Some(next_step) = &self.next_step {
+            lines.extend(next_step.lines());
+        }
+        ReportLine::texts(&lines)
+    }
+
+    fn markdown_summary<'a>(&'a self, explained: &'a [String]) -> RunSummary<'a> {
+        let assessment = self.judgement.assessment();
+        RunSummary { config: self.config, assessment, broken: self.broken.as_deref(), explained }
+    }
+
     /// Converts the checks to test cases. The errors of operations and the warnings become the suite's output.
     fn junit_suite(&self, explained: &[String]) -> Suite {
         let broken = self.broken.as_deref();
@@ -124,13 +130,13 @@ impl RunReport<'_> {
             return Suite::of_run(self.config, None, None, broken, explained);
         };
         let mut suite = Suite::of_run(self.config, Some(seconds(self.outcome)), Some(assessment), broken, explained);
-        suite.output.extend(self.errors());
+        suite.output.extend(self.operation_errors());
         suite.output.extend(advisory_findings(assessment));
         suite
     }
 
     /// Returns the errors that operations ended with. Expected errors are omitted if the test is valid.
-    fn errors(&self) -> impl Iterator<Item = String> {
+    fn operation_errors(&self) -> impl Iterator<Item = String> {
         let is_valid = self.judgement.verdict() == Verdict::True;
         let errors = self.outcome.extended.errors.iter();
         errors.filter(move |error| !is_valid || !error.is_expected).map(ToString::to_string)
@@ -138,59 +144,78 @@ impl RunReport<'_> {
 
     /// Returns the lines that the HTML report shows next to the verdict.
     fn html_remarks(&self) -> Vec<String> {
-        let early_end = early_end(self.outcome).map(|when| format!("The test ended early {when}."));
-        let Some(assessment) = self.judgement.assessment() else {
-            let crashes = self.broken.as_ref().map(|crashes| format!("{crashes}."));
-            return [crashes, early_end].into_iter().flatten().chain(remarks_without_verdict(self.outcome)).collect();
-        };
+        match self.judgement.assessment() {
+            Some(assessment) => self.remarks_on_verdict(assessment),
+            None => self.remarks_on_crashes(),
+        }
+    }
 
+    /// Returns the page's remarks on a test in which nodes crashed, starting with the crashes.
+    fn remarks_on_crashes(&self) -> Vec<String> {
+        let mut remarks = Vec::new();
+        if let Some(crashes) = &self.broken {
+            remarks.push(format!("{crashes}."));
+        }
+        remarks.extend(early_end_sentence(self.outcome));
+        remarks.extend(remarks_without_verdict(self.outcome));
+        remarks
+    }
+
+    /// Returns the page's remarks on a checked test, starting with any reasons why the test is incomplete.
+    fn remarks_on_verdict(&self, assessment: &Assessment) -> Vec<String> {
         let extended = assessment.results.extended.as_ref().expect("a run has extended results");
-        let cut_short = self.broken.clone();
-        let shortfall =
-            extended.throughput.shortfall().map(|why| format!("The test was shorter than requested: {why}."));
+        let mut remarks = Vec::new();
+        remarks.extend(self.broken.clone());
+        if let Some(why) = extended.throughput.shortfall() {
+            remarks.push(format!("The test was shorter than requested: {why}."));
+        }
+        remarks.extend(early_end_sentence(self.outcome));
 
-        let mut remarks: Vec<_> = [cut_short, shortfall, early_end].into_iter().flatten().collect();
         remarks.extend(describe_failed_checks(assessment));
         remarks.extend(advisory_findings(assessment));
-        remarks.extend(self.errors());
+        remarks.extend(self.operation_errors());
         remarks.extend(visible_remarks(&extended.remarks));
         remarks
     }
 
     /// Returns the lines that name the run's files.
     fn footer(&self, store: &RunFolder, screen: Screen) -> Footer {
-        let Self { outcome, config, judgement, .. } = *self;
         let files = SummaryContext {
             folder: Some(store.folder().to_owned()),
             html_report: Some(store.path("report.html")).filter(|path| path.is_file()),
             write_errors: store.write_errors().to_vec(),
             ..SummaryContext::default()
         };
-        summarize(config, outcome, judgement, &files, screen).footer
+        Footer::new(self.judgement.assessment(), &files, screen)
     }
 
     /// Prints the human-readable report, without its [`header`].
     fn print(&self, options: &ReportOptions, store: &RunFolder, out: &mut dyn Write, screen: Screen) -> io::Result<()> {
         let footer = self.footer(store, screen);
         let next_step: Vec<_> = self.next_step.iter().flat_map(NextStep::lines).collect();
-        let verdict = self.judgement.assessment().map(|assessment| assessment.verdict);
+        let explained = self.findings_with_hint();
 
-        let mut explained = self.explained.clone();
-        if verdict == Some(Verdict::False) && would_virtual_time_help(self.config) {
-            let hint = "Run the test with --virtual-time to find out which fault or message causes the failure.";
-            explained.context.extend([ReportLine::Blank, ReportLine::Title(hint.to_owned())]);
-        }
-
-        if options.verbose && verdict.is_some() {
+        if options.verbose && self.judgement.assessment().is_some() {
             print_results(out, &self.edn)?;
         }
         print_ending(out, screen, &explained, &next_step, &footer, &self.closing_lines(screen))
     }
 
+    /// Returns the findings to print, with a hint if virtual time could find the cause of the failure.
+    fn findings_with_hint(&self) -> SelectedFindings {
+        let mut explained = self.explained.clone();
+        let is_invalid = self.judgement.assessment().is_some_and(|it| it.verdict == Verdict::False);
+        if is_invalid && would_virtual_time_help(self.config) {
+            let hint = "Run the test with --virtual-time to find out which fault or message causes the failure.";
+            explained.context.extend([ReportLine::Blank, ReportLine::Title(hint.to_owned())]);
+        }
+        explained
+    }
+
     /// Returns the last lines of the report, which state the verdict or the reason why there is none.
     fn closing_lines(&self, screen: Screen) -> String {
         if let Some(assessment) = self.judgement.assessment() {
-            let is_challenge = Challenge::measures(self.config) && !self.config.has_faults();
+            let is_challenge = Challenge::is_efficiency_test(self.config) && !self.config.has_faults();
             return closing(assessment, is_challenge, screen);
         }
 
@@ -230,37 +255,44 @@ fn would_virtual_time_help(config: &TestConfig) -> bool {
 /// Returns the first part of a test's report, which has the figures and the verdict, and needs no diagnosis.
 pub fn header(test: &FinishedTest<'_>, judgement: &Judgement, options: &ReportOptions, screen: Screen) -> String {
     let FinishedTest { config, outcome, .. } = test;
+    // The report of a test that is not valid already has a command with the seed.
+    let needs_seed = options.is_seed_random && judgement.assessment().is_some_and(Assessment::is_valid);
+    let notes = match judgement.assessment() {
+        // The summary takes the remarks on a checked test from its results.
+        Some(_) => Vec::new(),
+        None => remarks_without_verdict(outcome).collect(),
+    };
+
     let context = SummaryContext {
         cut_short: cut_short(outcome),
         early_end: early_end(outcome),
-        // The report of a test that is not valid already has a command with the seed.
-        needs_seed: options.is_seed_random && judgement.assessment().is_some_and(Assessment::is_valid),
+        needs_seed,
         faults: outcome.extended.effective_faults.clone(),
-        // Under the rules of a challenge, a report shows only the limits that count.
-        is_measured: Challenge::measures(config) && (!config.has_challenge_rules || config.limits.is_some()),
-        notes: if judgement.assessment().is_some() { Vec::new() } else { remarks_without_verdict(outcome).collect() },
+        shows_challenge_limits: shows_challenge_limits(config),
+        notes,
         ..SummaryContext::default()
     };
-    summarize(config, outcome, judgement, &context, screen).header
+    match judgement.assessment() {
+        Some(assessment) => summary(assessment, &context, screen).header,
+        None => crash_header(&crashed_nodes(config, outcome), &context, screen),
+    }
 }
 
-fn summarize(
-    config: &TestConfig,
-    outcome: &Outcome,
-    judgement: &Judgement,
-    context: &SummaryContext,
-    screen: Screen,
-) -> Summary {
-    match judgement.assessment() {
-        Some(assessment) => summary(assessment, context, screen),
-        None => crash_summary(&crashed_nodes(config, outcome), context, screen),
-    }
+/// Returns whether the summary compares a test with the limits of the efficiency challenges.
+fn shows_challenge_limits(config: &TestConfig) -> bool {
+    // Under the rules of a challenge, a report shows only the limits that count.
+    let are_limits_waived = config.has_challenge_rules && config.limits.is_none();
+    Challenge::is_efficiency_test(config) && !are_limits_waived
 }
 
 /// Says when a final failure ended the test, if one did. The text follows the words "ended early".
 fn early_end(outcome: &Outcome) -> Option<String> {
     let seconds = outcome.extended.settled_at?.as_secs_f64();
     Some(format!("at {seconds:.2} s, because nothing can undo the failure; checks that need the rest were skipped"))
+}
+
+fn early_end_sentence(outcome: &Outcome) -> Option<String> {
+    early_end(outcome).map(|when| format!("The test ended early {when}."))
 }
 
 /// Returns the remarks on a test in which nodes crashed.

@@ -70,10 +70,7 @@ impl Screen {
     /// [`Screen::paint`].
     #[must_use]
     pub fn wrap_painted(self, line: &str, indent: usize) -> String {
-        let width = match self {
-            Self::Redirected => MAX_WIDTH,
-            Self::Terminal { width, .. } => width.min(MAX_WIDTH),
-        };
+        let width = self.wrap_width();
         let margin_len = line.len() - line.trim_start().len();
         let (margin, text) = line.split_at(margin_len);
         let mut words = unbreakable_words(text).into_iter();
@@ -97,6 +94,13 @@ impl Screen {
             column += length;
         }
         wrapped
+    }
+
+    fn wrap_width(self) -> usize {
+        match self {
+            Self::Redirected => MAX_WIDTH,
+            Self::Terminal { width, .. } => width.min(MAX_WIDTH),
+        }
     }
 
     /// Returns the screen for the end of a report. Piped output often reaches a small terminal, as with `| tail`.

@@ -20,6 +20,7 @@ pub use gossip_gloomers_diagnosis::findings::MINIMAL_TEST;
 use gossip_gloomers_simulator::cluster::program::file_name;
 use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
 use index::IndexRow;
+use serde::Serialize;
 use thiserror::Error;
 use tz::{DateTime, TimeZone};
 
@@ -49,8 +50,8 @@ const SHARED: &str = "causes";
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
-/// The maximum number of later timestamps to try when several runs start in the same millisecond.
-const MAX_COLLISIONS: u32 = 100;
+/// The maximum shift of the time in a folder's name when several runs start in the same millisecond.
+const MAX_DELAY_MS: u32 = 100;
 
 const NANOS_PER_MILLI: u32 = 1_000_000;
 
@@ -152,13 +153,24 @@ impl RunFolder {
         }
     }
 
+    /// Records that the file `name` in the run's folder could not be written.
+    fn record_failed_write(&mut self, name: &str, source: io::Error) {
+        let error = RunFolderError { action: "write", path: self.path(name), source };
+        self.record_error(error.to_string());
+    }
+
     /// Calls `act` and records its error. Does nothing if the run's folder could not be created.
     fn attempt(&mut self, act: impl FnOnce(&Self) -> Result<(), RunFolderError>) {
-        if let WriteErrors::Files(_) = self.write_errors
-            && let Err(error) = act(self)
-        {
+        if self.is_folder_missing() {
+            return;
+        }
+        if let Err(error) = act(self) {
             self.record_error(error.to_string());
         }
+    }
+
+    const fn is_folder_missing(&self) -> bool {
+        matches!(self.write_errors, WriteErrors::Folder(_))
     }
 
     /// Returns the path of the run's folder.
@@ -184,25 +196,29 @@ impl RunFolder {
         self.path("node-logs")
     }
 
-    /// Writes `history.edn` and `history.txt`, compressed if they would be very long, and then
-    /// marks the run as finished, unless it is nested in another. Returns a note for the summary if the
-    /// files are compressed.
+    /// Writes the history, and then marks the run as finished, unless it is nested in another. Returns a note for the
+    /// summary if the history had to be compressed.
     pub fn write_history(&mut self, history: &History) -> Option<String> {
-        let element_count = history.listed();
-        let is_long = element_count > MAX_UNCOMPRESSED_ELEMENTS;
-        for (name, format) in [("history.edn", Format::Edn), ("history.txt", Format::Txt)] {
-            if is_long {
-                self.write(&format!("{name}{COMPRESSED}"), |file| history::write_compressed(history, format, file));
-            } else {
-                self.write(name, |file| history::write(history, format, file));
-            }
-        }
+        let compression_note = self.write_history_files(history);
         if !self.is_nested {
             self.mark_as_finished();
         }
+        compression_note
+    }
 
-        if !is_long {
+    /// Writes the history in each format. A very long history is compressed, and the returned note says how to read it.
+    fn write_history_files(&mut self, history: &History) -> Option<String> {
+        let files = [("history.edn", Format::Edn), ("history.txt", Format::Txt)];
+        let element_count = history.listed();
+        if element_count <= MAX_UNCOMPRESSED_ELEMENTS {
+            for (name, format) in files {
+                self.write(name, |file| history::write(history, format, file));
+            }
             return None;
+        }
+
+        for (name, format) in files {
+            self.write(&format!("{name}{COMPRESSED}"), |file| history::write_compressed(history, format, file));
         }
         Some(format!(
             "the history is compressed because its reads contain {element_count} elements. Use zstdcat to view \
@@ -237,6 +253,11 @@ impl RunFolder {
         });
     }
 
+    /// Writes `value` as compact JSON to a file in the run's folder.
+    pub(super) fn write_json(&mut self, name: &str, value: &impl Serialize) {
+        self.write(name, |file| serde_json::to_writer(file, value).map_err(io::Error::from));
+    }
+
     /// Writes or replaces a file in the run's folder atomically.
     pub fn write(&mut self, name: &str, contents: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>) {
         self.attempt(|store| write_atomically(&store.path(name), contents));
@@ -255,22 +276,26 @@ impl RunFolder {
     }
 
     /// Compresses and writes the journal on a background thread, because that takes as long as writing everything else.
-    /// [`Self::write_html_report`] joins the thread.
+    /// [`Self::write_html_report`] joins the thread. An error in `text` is reported as a failed write.
     pub fn write_journal(&mut self, text: io::Result<Vec<u8>>) {
-        if matches!(self.write_errors, WriteErrors::Folder(_)) {
+        if self.is_folder_missing() {
             return;
         }
         let path = self.path(explain::file::FILE_NAME);
-        let to_write_error = error_for("write", &path);
-        let write = move || write_atomically(&path, |file| file.write_all(&explain::file::compress(&text?)));
+        let write = move || {
+            write_atomically(&path, |file| {
+                let compressed = explain::file::compress(&text?);
+                file.write_all(&compressed)
+            })
+        };
         match thread::Builder::new().spawn(write) {
             Ok(writer) => self.journal = Some(writer),
-            Err(error) => self.record_error(to_write_error(error).to_string()),
+            Err(error) => self.record_failed_write(explain::file::FILE_NAME, error),
         }
     }
 
     /// Returns the existing files that the HTML report links to.
-    fn files(&self, hosts: &[String]) -> Vec<String> {
+    fn linked_files(&self, hosts: &[String]) -> Vec<String> {
         let mut names = Vec::new();
         for history in ["history.txt", "history.edn"] {
             names.push(history.to_owned());
@@ -284,8 +309,15 @@ impl RunFolder {
     }
 
     /// Writes the HTML report once the journal is written, and adds a run that is not nested to the index of all runs.
-    /// The compressed parts are cached for the next version of the report.
     pub fn write_html_report(&mut self, run: &Run<'_>) {
+        self.write_page(run);
+        if !self.is_nested {
+            self.add_to_index(run);
+        }
+    }
+
+    /// Writes `report.html`, and caches its compressed parts for the next version of the page.
+    fn write_page(&mut self, run: &Run<'_>) {
         // Compress first, while the journal's thread is still working.
         let compressed = match self.compressed.take() {
             Some(cached) => Ok(cached),
@@ -294,21 +326,15 @@ impl RunFolder {
         // The page links to the journal only if that was written successfully.
         self.wait_for_journal();
 
-        let files = self.files(&run.config.hosts());
+        let files = self.linked_files(&run.config.hosts());
+        // Only a run that was shrunk has the page of a minimal test.
         let minimal_page = fs::read_to_string(self.path(MINIMAL_TEST).join("report.html")).ok();
         match compressed {
             Ok(compressed) => {
                 self.write("report.html", |file| page::write(run, &compressed, &files, minimal_page.as_deref(), file));
                 self.compressed = Some(compressed);
             }
-            Err(source) => {
-                let error = RunFolderError { action: "write", path: self.path("report.html"), source };
-                self.record_error(error.to_string());
-            }
-        }
-
-        if !self.is_nested {
-            self.add_to_index(run);
+            Err(error) => self.record_failed_write("report.html", error),
         }
     }
 
@@ -319,11 +345,11 @@ impl RunFolder {
         }
     }
 
+    /// Stores the run's row, and then regenerates the index, which reads the rows of all runs.
     fn add_to_index(&mut self, run: &Run<'_>) {
-        self.write(index::ROW, |file| Ok(serde_json::to_writer(file, &IndexRow::of(run))?));
-        self.attempt(|store| {
-            index::update(&store.root, &store.folder).map_err(error_for("write", &store.root.join("index.html")))
-        });
+        self.write_json(index::ROW, &IndexRow::of(run));
+        let index_page = self.root.join("index.html");
+        self.attempt(|store| index::update(&store.root, &store.folder).map_err(error_for("write", &index_page)));
     }
 
     /// Returns the path of the run's folder relative to the store's root.
@@ -342,7 +368,8 @@ impl RunFolder {
             let link = store.root.join(name);
             // `--store` may name a folder that has files of the user's.
             if link.symlink_metadata().is_ok_and(|file| file.is_file()) {
-                return Err(error_for("replace", &link)(io::Error::other("it is a file, not a link of gloomers")));
+                let source = io::Error::other("it is a file, not a link of gloomers");
+                return Err(RunFolderError { action: "replace", path: link, source });
             }
 
             let temporary = store.folder.join(".link");
@@ -369,9 +396,10 @@ fn write_atomically(
 ) -> Result<(), RunFolderError> {
     let temporary = path.with_file_name(format!(".{:016x}", rand::random::<u64>()));
     let write = || {
-        let mut file = BufWriter::new(shutdown::postponed(|| File::create(&temporary))?);
-        contents(&mut file)?;
-        file.flush()?;
+        let file = shutdown::postponed(|| File::create(&temporary))?;
+        let mut writer = BufWriter::new(file);
+        contents(&mut writer)?;
+        writer.flush()?;
         fs::rename(&temporary, path)
     };
 
@@ -390,15 +418,19 @@ fn create_unique_folder(runs: &Path, start: &DateTime) -> Result<PathBuf, RunFol
     fs::create_dir_all(runs).map_err(error_for("create", runs))?;
     let mut delay_ms = 0;
     loop {
-        let time_ns = start.total_nanoseconds() + i128::from(delay_ms * NANOS_PER_MILLI);
-        let time = DateTime::from_total_nanoseconds_and_local(time_ns, *start.local_time_type()).unwrap_or(*start);
-        let folder = runs.join(folder_name(&time));
+        let folder = runs.join(folder_name(&delayed(start, delay_ms)));
         match fs::create_dir(&folder) {
             Ok(()) => return Ok(folder),
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && delay_ms < MAX_COLLISIONS => delay_ms += 1,
-            Err(error) => return Err(error_for("create", &folder)(error)),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && delay_ms < MAX_DELAY_MS => delay_ms += 1,
+            Err(source) => return Err(RunFolderError { action: "create", path: folder, source }),
         }
     }
+}
+
+/// Returns the time `delay_ms` after `start` in the same time zone, or `start` if that time is out of range.
+fn delayed(start: &DateTime, delay_ms: u32) -> DateTime {
+    let time_ns = start.total_nanoseconds() + i128::from(delay_ms * NANOS_PER_MILLI);
+    DateTime::from_total_nanoseconds_and_local(time_ns, *start.local_time_type()).unwrap_or(*start)
 }
 
 /// Returns a function that adds the action and the path to an I/O error.
@@ -417,15 +449,16 @@ fn now() -> DateTime {
     DateTime::now(zone.as_ref()).expect("the system time is within the supported range")
 }
 
-/// Returns the name of a run's folder: the local start time with its UTC offset.
+/// Returns the name of a run's folder: the local start time with its UTC offset, as in `20251122T190605.042+0100`.
 fn folder_name(start: &DateTime) -> String {
     let date = format!("{:04}{:02}{:02}", start.year(), start.month(), start.month_day());
     let time = format!("{:02}{:02}{:02}", start.hour(), start.minute(), start.second());
     let ms = start.nanoseconds() / NANOS_PER_MILLI;
 
     let offset_min = start.local_time_type().ut_offset() / 60;
-    let offset_hhmm = offset_min / 60 * 100 + offset_min % 60;
-    format!("{date}T{time}.{ms:03}{offset_hhmm:+05}")
+    let sign = if offset_min < 0 { '-' } else { '+' };
+    let offset = format!("{sign}{:02}{:02}", offset_min.abs() / 60, offset_min.abs() % 60);
+    format!("{date}T{time}.{ms:03}{offset}")
 }
 
 /// Returns the path in the store at `root` that [`share`] writes to.

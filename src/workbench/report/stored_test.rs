@@ -34,7 +34,7 @@ pub fn write(config: &TestConfig, store: &mut RunFolder) {
     let resolved = config.resolved().unwrap_or_else(|_| config.clone());
     // The scenario has a file of its own, so the arguments leave it out.
     let arguments = TestConfig { scenario: Scenario::default(), ..resolved }.to_arguments(None);
-    store.write(FILE_NAME, |file| Ok(serde_json::to_writer(file, &TestFile { version: Version, arguments })?));
+    store.write_json(FILE_NAME, &TestFile { version: Version, arguments });
 
     // An interactive test has already saved its scenario, together with the actions entered at the prompt.
     if !config.scenario.is_empty() && !store.path(SCENARIO).exists() {
@@ -44,9 +44,11 @@ pub fn write(config: &TestConfig, store: &mut RunFolder) {
 
 /// Returns the arguments of `gloomers test` that repeat the run in `folder`.
 pub fn arguments(folder: &Path) -> io::Result<Vec<String>> {
-    let TestFile { mut arguments, .. } = serde_json::from_str(&text_file::read(folder.join(FILE_NAME))?)?;
+    let json = text_file::read(folder.join(FILE_NAME))?;
+    let TestFile { mut arguments, .. } = serde_json::from_str(&json)?;
     let scenario = folder.join(SCENARIO);
     if scenario.exists() {
+        // The option goes first, because the list may end with the nodes' own arguments.
         arguments.insert(0, format!("--scenario={}", scenario.display()));
     }
     Ok(arguments)

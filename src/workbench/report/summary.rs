@@ -23,7 +23,7 @@ pub struct SummaryContext {
     /// Whether the user needs the printed seed to replay the run: it is random, and no printed command has it.
     pub needs_seed: bool,
     /// Whether the limits of the efficiency challenges apply to the run.
-    pub is_measured: bool,
+    pub shows_challenge_limits: bool,
     /// The run's folder, or `None` when checking a stored history.
     pub folder: Option<PathBuf>,
     /// The path of `report.html`, if it was written.
@@ -56,24 +56,14 @@ pub struct Footer {
 }
 
 impl Footer {
-    /// Names the run's folder, the files in it to `look_at`, the page, and the files that are missing.
-    fn of(facts: &SummaryContext, look_at: &[&str], screen: Screen) -> Self {
-        // Paths are not wrapped, because they may contain spaces.
+    /// Names the run's folder, the files that the `assessment` points to, the page, and the files that are missing.
+    pub(super) fn new(assessment: Option<&Assessment>, context: &SummaryContext, screen: Screen) -> Self {
+        let look_at = assessment.map(files_to_look_at).unwrap_or_default();
         let mut folder = SummaryText::new(screen);
-        if let Some(path) = &facts.folder {
-            folder.push(&format!("{:<LABEL_WIDTH$}{}", "results", one_line(&path.to_string_lossy())));
-            if !look_at.is_empty() {
-                folder.line("see also", &look_at.join(", "));
-            }
-        }
+        folder.add_folder(context, &look_at);
 
         let mut page = SummaryText::new(screen);
-        if let Some(path) = &facts.html_report {
-            page.push(&format!("{:<LABEL_WIDTH$}{}", "report", screen.link(path)));
-        }
-        for error in &facts.write_errors {
-            page.painted("missing", &screen.paint(Color::Red, error));
-        }
+        page.add_page(context);
         Self { folder: folder.text, page: page.text }
     }
 }
@@ -84,20 +74,20 @@ const LABEL_WIDTH: usize = 16;
 const ALARM_INDENT: usize = 4;
 
 /// Summarizes a run whose history was checked.
-pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) -> Summary {
+pub fn summary(assessment: &Assessment, context: &SummaryContext, screen: Screen) -> Summary {
     let mut verdict = SummaryText::new(screen);
-    verdict.alarms(assessment, facts);
-    verdict.verdict(assessment, facts);
+    verdict.add_alarms(assessment, context);
+    verdict.add_verdict(assessment, context);
 
     let mut details = SummaryText::new(screen);
-    details.figures(assessment, facts);
-    details.secondary_findings(assessment);
-    details.notes(facts);
+    details.add_figures(assessment, context);
+    details.add_secondary_findings(assessment);
+    details.add_notes(context);
 
     // The verdict of a failure comes last, directly above the explanations that follow the header.
-    let is_verdict_first = assessment.is_valid() || facts.cut_short.is_some();
+    let is_verdict_first = assessment.is_valid() || context.cut_short.is_some();
     let header = if is_verdict_first { verdict.text + &details.text } else { details.text + &verdict.text };
-    Summary { header, footer: Footer::of(facts, &files_to_look_at(assessment), screen) }
+    Summary { header, footer: Footer::new(Some(assessment), context, screen) }
 }
 
 /// Returns the files that the failed checks and the caveat point to, without duplicates.
@@ -116,12 +106,13 @@ fn files_to_look_at(assessment: &Assessment) -> Vec<&str> {
 }
 
 /// Summarizes a run that has no verdict because nodes crashed. `nodes` describes them, as in "n2" or "3 nodes".
-pub fn crash_summary(nodes: &str, facts: &SummaryContext, screen: Screen) -> Summary {
+pub fn crash_header(nodes: &str, context: &SummaryContext, screen: Screen) -> String {
     let mut header = SummaryText::new(screen);
-    header.faults(facts);
-    header.notes(facts);
-    header.painted("verdict", &format!("{}, because {} crashed", screen.paint(Color::Red, "none"), one_line(nodes)));
-    Summary { header: header.text, footer: Footer::of(facts, &[], screen) }
+    header.add_faults(context);
+    header.add_notes(context);
+    let none = screen.paint(Color::Red, "none");
+    header.add_painted("verdict", &format!("{none}, because {} crashed", one_line(nodes)));
+    header.text
 }
 
 /// Returns one sentence for each finding that does not affect the verdict, except for the caveat.
@@ -134,19 +125,9 @@ fn warnings_by_check(assessment: &Assessment) -> Vec<(Check, String)> {
     let mut warnings = Vec::new();
     for finding in &assessment.strict_findings {
         // The caveat is printed with the verdict.
-        if assessment.caveat() == Some(finding) {
-            continue;
+        if assessment.caveat() != Some(finding) {
+            warnings.push((finding.check, strict_warning(finding, assessment.verdict)));
         }
-        let brief = finding.brief();
-        let sentence = match assessment.verdict {
-            Verdict::False => format!("also found: {brief}"),
-            // This finding is the reason why Maelstrom has no verdict, so Maelstrom does not ignore it.
-            Verdict::Unknown if finding.check == Check::Evidence => format!("{brief}; --strict would fail the test"),
-            Verdict::Unknown | Verdict::True => {
-                format!("{brief}; Maelstrom ignores this, but --strict would fail the test")
-            }
-        };
-        warnings.push((finding.check, sentence));
     }
 
     // Only a valid test gets advice. Any other verdict already tells the reader that something is wrong.
@@ -154,6 +135,19 @@ fn warnings_by_check(assessment: &Assessment) -> Vec<(Check, String)> {
         warnings.extend(assessment.advice.iter().map(|advice| (advice.check, advice.why.clone())));
     }
     warnings
+}
+
+/// Describes a finding that would affect the `verdict` only with `--strict`.
+fn strict_warning(finding: &CheckOutcome, verdict: Verdict) -> String {
+    let brief = finding.brief();
+    match verdict {
+        Verdict::False => format!("also found: {brief}"),
+        // This finding is the reason why Maelstrom has no verdict, so Maelstrom does not ignore it.
+        Verdict::Unknown if finding.check == Check::Evidence => format!("{brief}; --strict would fail the test"),
+        Verdict::Unknown | Verdict::True => {
+            format!("{brief}; Maelstrom ignores this, but --strict would fail the test")
+        }
+    }
 }
 
 /// Formats the [`warnings`] as labeled lines, apart from a flood, which is printed with the verdict. An invalid test
@@ -165,7 +159,7 @@ pub fn warning_lines(assessment: &Assessment, screen: Screen) -> String {
     let mut lines = SummaryText::new(screen);
     for (check, warning) in warnings_by_check(assessment) {
         if check != Check::Flood {
-            lines.painted("warning", &screen.paint(Color::Yellow, &warning));
+            lines.add_painted("warning", &screen.paint(Color::Yellow, &warning));
         }
     }
     lines.text
@@ -181,12 +175,8 @@ pub fn plain_closing(assessment: &Assessment, screen: Screen) -> String {
 /// challenges.
 pub fn closing(assessment: &Assessment, is_challenge: bool, screen: Screen) -> String {
     let mut warning = SummaryText::new(screen);
-    let metrics = Metrics::of(&assessment.results);
-    // Both challenges use the same options, so it is unknown which one the user attempts. Meeting either is enough.
-    if is_challenge && !Challenge::efficiency().any(|challenge| metrics.meet(&challenge.limits)) {
-        let names: Vec<_> = Challenge::efficiency().map(|challenge| challenge.name).collect();
-        let missed = format!("not met: this run meets the limits of neither {}", names.join(" nor "));
-        warning.painted("challenges", &screen.paint(Color::Red, &missed));
+    if is_challenge {
+        warning.add_missed_challenges(&Metrics::of(&assessment.results));
     }
     closing_with(assessment, &warning.text, screen)
 }
@@ -215,108 +205,137 @@ impl SummaryText {
         self.text.extend([line, "\n"]);
     }
 
-    fn line(&mut self, label: &str, value: &str) {
-        self.painted(label, &one_line(value));
+    fn add_line(&mut self, label: &str, value: &str) {
+        self.add_painted(label, &one_line(value));
     }
 
     /// Adds a line that may contain colors. Untrusted text must have gone through [`Screen::paint`] or [`one_line`].
-    fn painted(&mut self, label: &str, value: &str) {
+    fn add_painted(&mut self, label: &str, value: &str) {
         self.push(&self.screen.wrap_painted(&format!("{label:<LABEL_WIDTH$}{value}"), LABEL_WIDTH));
     }
 
-    /// Adds a paragraph that starts with a highlighted `heading`.
-    fn alarm(&mut self, heading: &str, lines: &[&str]) {
-        let heading = self.screen.paint(Color::Alarm, heading);
-        for (index, line) in lines.iter().enumerate() {
-            let line = one_line(line);
-            let line = if index == 0 { format!("{heading}: {line}") } else { line.into_owned() };
-            self.push(&self.screen.wrap_painted(&line, ALARM_INDENT));
+    /// Adds a line with an escaped `path`. The line is not wrapped, because a path may contain spaces.
+    fn add_path(&mut self, label: &str, path: &str) {
+        self.push(&format!("{label:<LABEL_WIDTH$}{path}"));
+    }
+
+    /// Adds the run's folder, if there is one, and the files in it to `look_at`.
+    fn add_folder(&mut self, context: &SummaryContext, look_at: &[&str]) {
+        let Some(path) = &context.folder else { return };
+        self.add_path("results", &one_line(&path.to_string_lossy()));
+        if !look_at.is_empty() {
+            self.add_line("see also", &look_at.join(", "));
+        }
+    }
+
+    /// Adds a link to the HTML report, and a line for each file that could not be written.
+    fn add_page(&mut self, context: &SummaryContext) {
+        if let Some(path) = &context.html_report {
+            self.add_path("report", &self.screen.link(path));
+        }
+        for error in &context.write_errors {
+            self.add_painted("missing", &self.screen.paint(Color::Red, error));
+        }
+    }
+
+    /// Adds a paragraph with a highlighted `heading`, the `message` beside it, and the `details` below.
+    fn add_alarm(&mut self, heading: &str, message: &str, details: &[&str]) {
+        let first_line = format!("{}: {}", self.screen.paint(Color::Alarm, heading), one_line(message));
+        self.push(&self.screen.wrap_painted(&first_line, ALARM_INDENT));
+        for line in details {
+            self.push(&self.screen.wrap_painted(&one_line(line), ALARM_INDENT));
         }
         self.push("");
     }
 
-    fn muted(&mut self, Muted { node, reason, line, .. }: &Muted) {
+    fn add_muted(&mut self, Muted { node, reason, line, .. }: &Muted) {
         let introduction = format!("it printed {reason}:");
         let quotation = format!("    {line}");
-        let lines = [introduction.as_str(), quotation.as_str(), "All of its later output was ignored."];
-        self.alarm(&format!("!!! NODE {node} WAS MUTED"), &lines);
+        let details = [quotation.as_str(), "All of its later output was ignored."];
+        self.add_alarm(&format!("!!! NODE {node} WAS MUTED"), &introduction, &details);
     }
 
     /// Adds an alarm if the test was cut short, and one for each muted node.
-    fn alarms(&mut self, assessment: &Assessment, facts: &SummaryContext) {
-        if let Some(cut_short) = &facts.cut_short {
-            self.alarm("!!! CUT SHORT", &[cut_short]);
+    fn add_alarms(&mut self, assessment: &Assessment, context: &SummaryContext) {
+        if let Some(cut_short) = &context.cut_short {
+            self.add_alarm("!!! CUT SHORT", cut_short, &[]);
         }
         // In a failed test, the explanations already report the muted nodes.
         let has_passed = assessment.not_passed().next().is_none();
         if has_passed && let Some(extended) = &assessment.results.extended {
             for muted in &extended.muted {
-                self.muted(muted);
+                self.add_muted(muted);
             }
         }
     }
 
     /// Adds the findings that did not determine the verdict.
-    fn secondary_findings(&mut self, assessment: &Assessment) {
+    fn add_secondary_findings(&mut self, assessment: &Assessment) {
         match assessment.verdict {
             Verdict::True | Verdict::Unknown => {
                 for outcome in assessment.set_aside() {
-                    self.line("set aside", &format!("{} check: {}", outcome.check.name(), outcome.brief()));
+                    self.add_line("set aside", &format!("{} check: {}", outcome.check.name(), outcome.brief()));
                 }
             }
             // The findings may be mere consequences of the early end.
             Verdict::False if assessment.early_end.is_some() => {}
-            Verdict::False => {
-                let is_shown_elsewhere =
-                    |check| matches!(check, Check::Flood | Check::Converged | Check::Muted | Check::Unread);
-                for finding in assessment.strict_findings.iter().filter(|it| !is_shown_elsewhere(it.check)) {
-                    self.line("also found", &finding.brief());
-                }
+            Verdict::False => self.add_strict_findings(&assessment.strict_findings),
+        }
+    }
+
+    /// Adds the `findings` that have no place of their own in the report.
+    fn add_strict_findings(&mut self, findings: &[CheckOutcome]) {
+        for finding in findings {
+            let is_shown_elsewhere =
+                matches!(finding.check, Check::Flood | Check::Converged | Check::Muted | Check::Unread);
+            if !is_shown_elsewhere {
+                self.add_line("also found", &finding.brief());
             }
         }
     }
 
     /// Adds the verdict, followed by the finding of each check that determined it.
-    fn verdict(&mut self, assessment: &Assessment, facts: &SummaryContext) {
+    fn add_verdict(&mut self, assessment: &Assessment, context: &SummaryContext) {
         let color = match (assessment.verdict, assessment.caveat()) {
             (Verdict::True, None) => Color::Green,
             (Verdict::True | Verdict::Unknown, _) => Color::Yellow,
             (Verdict::False, _) => Color::Red,
         };
         let Conclusion { word, qualifier, .. } = assessment.conclusion();
-        self.painted("verdict", &format!("{}{qualifier}", self.screen.paint(color, word)));
-        self.verdict_reasons(assessment, facts);
-        self.floods(assessment);
+        self.add_painted("verdict", &format!("{}{qualifier}", self.screen.paint(color, word)));
+        self.add_verdict_reasons(assessment, context);
+        self.add_floods(assessment);
     }
 
     /// Adds the finding of each check that did not pass, and any caveat of a valid verdict.
-    fn verdict_reasons(&mut self, assessment: &Assessment, facts: &SummaryContext) {
+    fn add_verdict_reasons(&mut self, assessment: &Assessment, context: &SummaryContext) {
         // The alarm above the verdict already says that the test was cut short.
-        let has_alarm = |outcome: &CheckOutcome| outcome.check == Check::Completed && facts.cut_short.is_some();
+        let has_alarm = |outcome: &CheckOutcome| outcome.check == Check::Completed && context.cut_short.is_some();
         for outcome in assessment.not_passed() {
             if !has_alarm(outcome) {
-                self.failed_check(assessment, outcome);
+                self.add_failed_check(assessment, outcome);
             }
         }
         if let Some(caveat) = assessment.caveat()
             && !has_alarm(caveat)
         {
-            self.line("", &caveat.why);
+            self.add_line("", &caveat.why);
         }
     }
 
     /// Adds any flood that is not already the verdict's caveat. A flood is the likely cause of the other findings, and
     /// takes long to explain, so the summary names it at once.
-    fn floods(&mut self, assessment: &Assessment) {
+    fn add_floods(&mut self, assessment: &Assessment) {
         for finding in &assessment.strict_findings {
             if finding.check == Check::Flood && assessment.caveat() != Some(finding) {
-                self.line("", &format!("also flooded: {}", finding.why));
+                self.add_line("", &format!("also flooded: {}", finding.why));
             }
         }
     }
 
     /// Adds the finding of a check that did not pass. A check that counts only due to `--strict` is labeled so.
-    fn failed_check(&mut self, assessment: &Assessment, outcome: &CheckOutcome) {
+    fn add_failed_check(&mut self, assessment: &Assessment, outcome: &CheckOutcome) {
+        // A test with a client program is strict even without the option.
         let has_strict_option =
             assessment.standard == Standard::Strict && assessment.results.clients().speaks_maelstrom;
         let source = if outcome.check.is_strict() && has_strict_option {
@@ -325,131 +344,125 @@ impl SummaryText {
             format!("{} check", outcome.check.name())
         };
         let finding = if outcome.why.is_empty() { outcome.verdict().word().to_owned() } else { outcome.brief() };
-        self.line("", &format!("{source}: {finding}"));
+        self.add_line("", &format!("{source}: {finding}"));
     }
 
     /// Adds the measurements of a run and the remarks on it.
-    fn figures(&mut self, assessment: &Assessment, facts: &SummaryContext) {
+    fn add_figures(&mut self, assessment: &Assessment, context: &SummaryContext) {
         let results = &assessment.results;
         if let Some(extended) = &results.extended {
-            self.main_phase(&extended.throughput);
+            self.add_main_phase(&extended.throughput);
         }
-        self.faults(facts);
-        self.operations(results);
+        self.add_faults(context);
+        self.add_operations(results);
         if let Some(latencies) = results.workload.stable_latencies() {
-            self.stable_latencies(latencies);
+            self.add_stable_latencies(latencies);
         }
+        self.add_efficiency(assessment, context);
+        if let Some(extended) = &results.extended {
+            self.add_convergence(extended.convergence.as_ref());
+            self.add_remarks(extended, context);
+        }
+    }
 
+    /// Adds the messages per operation, and compares a complete run with the challenges whose limits apply.
+    fn add_efficiency(&mut self, assessment: &Assessment, context: &SummaryContext) {
+        let results = &assessment.results;
         let metrics = Metrics::of(results);
         // Servers that do not speak Maelstrom's protocol usually have their own sockets, whose traffic is not counted.
         if let Some(msgs_per_op) = metrics.msgs_per_op
             && (msgs_per_op > 0.0 || results.clients().speaks_maelstrom)
         {
-            self.line("server messages", &format!("{msgs_per_op} per operation"));
-        }
-        if facts.is_measured && !results.is_partial {
-            for challenge in Challenge::efficiency() {
-                self.challenge(challenge, &metrics, assessment);
-            }
+            self.add_line("server messages", &format!("{msgs_per_op} per operation"));
         }
 
-        if let Some(extended) = &results.extended {
-            self.convergence(extended.convergence.as_ref());
-            self.remarks(extended, facts);
+        if context.shows_challenge_limits && !results.is_partial {
+            for challenge in Challenge::efficiency() {
+                self.add_challenge(challenge, &metrics, assessment);
+            }
         }
     }
 
     /// Adds the numbers of operations, their errors, and any output of the nodes that was not read.
-    fn operations(&mut self, results: &Results) {
+    fn add_operations(&mut self, results: &Results) {
         let OutcomeCounts { ok, fail, info } = results.stats.total;
-        self.line("operations", &format!("{ok} ok, {fail} fail, {info} info (outcome unknown)"));
+        self.add_line("operations", &format!("{ok} ok, {fail} fail, {info} info (outcome unknown)"));
 
         let Some(extended) = &results.extended else { return };
         for error in extended.errors.iter() {
             // The finding of the stats check already lists the errors of operations that never succeeded.
             let is_listed = results.stats.never_succeeded().any(|(name, _)| name == error.f);
             if !is_listed {
-                self.line("", &error.to_string());
+                self.add_line("", &error.to_string());
             }
         }
         for unread in &extended.trailing_text {
-            self.line("unread output", &unread.describe());
+            self.add_line("unread output", &unread.describe());
         }
     }
 
     /// Adds the quantiles of the stable latency, apart from the minimum.
-    fn stable_latencies(&mut self, latencies: &Quantiles) {
-        let quantiles = latencies.iter().filter(|(level, _)| *level > 0.0).map(|(level, ms)| match level {
-            0.5 => format!("{ms} ms median"),
-            1.0 => format!("{ms} ms max"),
-            _ => format!("{ms} ms p{:.0}", level * 100.0),
-        });
-        self.line("stable latency", &quantiles.collect::<Vec<_>>().join(", "));
+    fn add_stable_latencies(&mut self, latencies: &Quantiles) {
+        let above_minimum = latencies.iter().filter(|(level, _)| *level > 0.0);
+        let quantiles: Vec<_> = above_minimum.map(|(level, ms)| format!("{ms} ms {}", quantile_name(level))).collect();
+        self.add_line("stable latency", &quantiles.join(", "));
     }
 
     /// Adds how late the workbench delivered messages, how to replay the run, and the runner's remarks.
-    fn remarks(&mut self, extended: &ExtendedResults, facts: &SummaryContext) {
+    fn add_remarks(&mut self, extended: &ExtendedResults, context: &SummaryContext) {
         let LatenessMs { mean, p99, max } = extended.lateness.in_ms();
         if max > 0.0 {
-            self.line("delivery error", &format!("{mean} ms mean, {p99} ms p99, {max} ms max"));
+            self.add_line("delivery error", &format!("{mean} ms mean, {p99} ms p99, {max} ms max"));
         }
-        if extended.is_reproducible && facts.needs_seed {
-            self.line("note", "pass this run's seed to --seed to replay it");
+        if extended.is_reproducible && context.needs_seed {
+            self.add_line("note", "pass this run's seed to --seed to replay it");
         }
         for remark in extended.remarks.iter().filter(|remark| remark.is_shown()) {
-            self.line("note", &remark.to_string());
+            self.add_line("note", &remark.to_string());
         }
     }
 
-    fn faults(&mut self, facts: &SummaryContext) {
-        if !facts.faults.is_empty() {
-            self.line("faults", &facts.faults.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
+    fn add_faults(&mut self, context: &SummaryContext) {
+        if !context.faults.is_empty() {
+            self.add_line("faults", &context.faults.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
         }
     }
 
-    fn notes(&mut self, facts: &SummaryContext) {
-        for note in &facts.notes {
-            self.line("note", note);
+    fn add_notes(&mut self, context: &SummaryContext) {
+        for note in &context.notes {
+            self.add_line("note", note);
         }
-        if let Some(early_end) = &facts.early_end {
-            self.line("ended early", early_end);
+        if let Some(early_end) = &context.early_end {
+            self.add_line("ended early", early_end);
         }
     }
 
-    fn main_phase(&mut self, throughput: &Throughput) {
+    fn add_main_phase(&mut self, throughput: &Throughput) {
         let mut text = throughput.describe();
         if let Some(why) = throughput.shortfall() {
             let alarm = self.screen.paint(Color::Alarm, "!!! SHORTER THAN REQUESTED");
             text = format!("{text} {alarm}: {why}");
         }
-        self.painted("main phase", &text);
+        self.add_painted("main phase", &text);
     }
 
     /// Adds the result of comparing the replicas after the test.
-    fn convergence(&mut self, convergence: Option<&Convergence>) {
+    fn add_convergence(&mut self, convergence: Option<&Convergence>) {
         let text = match convergence {
             None => return,
             Some(Convergence::Equal) => "equal when compared after the test".to_owned(),
             Some(Convergence::Different(first)) => self.screen.paint(Color::Red, &first.to_string()),
         };
-        self.painted("replicas", &text);
+        self.add_painted("replicas", &text);
     }
 
     /// Adds whether the run meets a challenge, with each metric beside its limit.
-    fn challenge(&mut self, challenge: &Challenge, metrics: &Metrics, assessment: &Assessment) {
-        let mut parts = Vec::new();
-        for (measured, limit, unit) in metrics.against(&challenge.limits) {
-            let comparison = match measured {
-                Some(measured) if measured < limit => format!("{measured} < {limit}{unit}"),
-                Some(measured) => self.screen.paint(Color::Red, &format!("{measured} ≥ {limit}{unit}")),
-                None => self.screen.paint(Color::Red, &format!("? < {limit}{unit}")),
-            };
-            parts.push(comparison);
-        }
-
+    fn add_challenge(&mut self, challenge: &Challenge, metrics: &Metrics, assessment: &Assessment) {
         // A failed check of the limits does not count here, because it may be about another challenge.
         let is_valid = assessment.caveat().is_none() && assessment.not_passed().all(|it| it.check == Check::Limits);
         let is_within_limits = metrics.meet(&challenge.limits);
+
+        let mut parts = compare_with_limits(metrics, &challenge.limits, self.screen);
         if is_within_limits && !is_valid {
             parts.push(format!("but the verdict is {}", assessment.conclusion().word));
         }
@@ -459,116 +472,39 @@ impl SummaryText {
         } else {
             self.screen.paint(Color::Red, "not met")
         };
-        self.painted(&format!("challenge {}", challenge.name), &format!("{outcome}: {}", parts.join(", ")));
+        self.add_painted(&format!("challenge {}", challenge.name), &format!("{outcome}: {}", parts.join(", ")));
+    }
+
+    /// Adds a warning if the `metrics` meet the limits of no efficiency challenge.
+    fn add_missed_challenges(&mut self, metrics: &Metrics) {
+        // Both challenges use the same options, so it is unknown which one the user attempts. Meeting either is enough.
+        if Challenge::efficiency().any(|challenge| metrics.meet(&challenge.limits)) {
+            return;
+        }
+        let names: Vec<_> = Challenge::efficiency().map(|challenge| challenge.name).collect();
+        let missed = format!("not met: this run meets the limits of neither {}", names.join(" nor "));
+        self.add_painted("challenges", &self.screen.paint(Color::Red, &missed));
+    }
+}
+
+/// Formats each limited metric beside its limit, in red unless it is known to be below the limit.
+fn compare_with_limits(metrics: &Metrics, limits: &Metrics, screen: Screen) -> Vec<String> {
+    let comparisons = metrics.against(limits).map(|(measured, limit, unit)| match measured {
+        Some(measured) if measured < limit => format!("{measured} < {limit}{unit}"),
+        Some(measured) => screen.paint(Color::Red, &format!("{measured} ≥ {limit}{unit}")),
+        None => screen.paint(Color::Red, &format!("? < {limit}{unit}")),
+    });
+    comparisons.collect()
+}
+
+/// Names the quantile at a `level` between 0 and 1, as in `p95`.
+fn quantile_name(level: f64) -> String {
+    match level {
+        0.5 => "median".to_owned(),
+        1.0 => "max".to_owned(),
+        _ => format!("p{:.0}", level * 100.0),
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use gossip_gloomers_checker::quote::quote;
-    use gossip_gloomers_runtime::time::Duration;
-    use gossip_gloomers_simulator::judge::testing::assess_results;
-    use gossip_gloomers_simulator::network::BadLine;
-
-    use super::*;
-    use crate::report::tests::{FixedReport, results, undecided_results};
-
-    fn facts() -> SummaryContext {
-        SummaryContext { is_measured: true, folder: Some("store/here".into()), ..SummaryContext::default() }
-    }
-
-    fn summarized(results: Results, facts: &SummaryContext) -> String {
-        let Summary { header, footer } =
-            summary(&assess_results(results, Standard::Maelstrom), facts, Screen::Redirected);
-        header + &footer.folder + &footer.page
-    }
-
-    #[test]
-    fn a_run_of_challenge_3d_is_compared_with_its_limits() {
-        let expected = "\
-verdict         valid
-main phase      0 of about 0 operations in 0.0 s
-operations      1979 ok, 0 fail, 2 info (outcome unknown)
-stable latency  232 ms median, 429 ms p95, 447 ms p99, 459 ms max
-server messages 1.138 per operation
-challenge 3d    met: 1.138 < 30 msgs/op, 232 < 400 ms median, 459 < 600 ms max
-challenge 3e    met: 1.138 < 20 msgs/op, 232 < 1000 ms median, 459 < 2000 ms max
-results         store/here
-";
-        assert_eq!(summarized(results(FixedReport::default()), &facts()), expected);
-    }
-
-    #[test]
-    fn a_main_phase_with_too_few_operations_is_marked() {
-        let phase = |begun| {
-            let limit = Duration::from_secs(20);
-            let throughput =
-                Throughput { requested: 2000.0, invoked: begun, duration: limit, limit, ..Throughput::default() };
-            let mut results = results(FixedReport::default());
-            results.extended.as_mut().expect("a run").throughput = throughput;
-            let text = summarized(results, &facts());
-            text.lines().find(|line| line.starts_with("main phase")).expect("a line").to_owned()
-        };
-        assert_eq!(phase(1969), "main phase      1969 of about 2000 operations in 20.0 s");
-        let short = phase(12);
-        assert!(short.starts_with("main phase      12 of about 2000 operations in 20.0 s !!! SHORTER"), "{short}");
-    }
-
-    #[test]
-    fn a_metric_equal_to_its_limit_does_not_meet_it() {
-        let latencies = Some(Quantiles::from([0, 232, 429, 447, 600]));
-        let text = summarized(results(FixedReport { latencies, ..FixedReport::default() }), &facts());
-        let lines: Vec<_> = text.lines().filter(|line| line.starts_with("challenge")).collect();
-        assert_eq!(lines[0], "challenge 3d    not met: 1.138 < 30 msgs/op, 232 < 400 ms median, 600 ≥ 600 ms max");
-        assert!(lines[1].contains(" met:") && !lines[1].contains("not met"), "{}", lines[1]);
-        assert!(!summarized(results(FixedReport::default()), &SummaryContext::default()).contains("challenge"));
-    }
-
-    #[test]
-    fn a_run_that_meets_neither_challenge_says_so_directly_above_the_closing_line() {
-        let above = |max_ms, is_challenge| {
-            let latencies = Some(Quantiles::from([0, 232, 429, 447, max_ms]));
-            let assessment =
-                assess_results(results(FixedReport { latencies, ..FixedReport::default() }), Standard::Maelstrom);
-            let text = closing(&assessment, is_challenge, Screen::Redirected);
-            text.strip_suffix("Everything looks good! ヽ(‘ー`)ノ").expect("scripts look for this line").to_owned()
-        };
-        assert_eq!(above(2000, true), "challenges      not met: this run meets the limits of neither 3d nor 3e\n");
-        assert_eq!([above(1999, true), above(2000, false)], ["", ""]);
-    }
-
-    #[test]
-    fn an_invalid_run_meets_no_challenge() {
-        let text = summarized(results(FixedReport { verdict: Verdict::False, ..FixedReport::default() }), &facts());
-        assert_eq!(text.matches("    not met: ").count(), 2, "{text}");
-    }
-
-    #[test]
-    fn a_muted_node_is_announced_first_with_the_line_that_muted_it() {
-        let line = quote("hello\x1b \"x\"");
-        let muted = Muted { node: "n1".into(), line, reason: BadLine::Empty, late_reply: false };
-        let mut results = results(FixedReport::default());
-        results.extended.as_mut().expect("a run").muted.push(muted);
-        let text = summarized(results, &facts());
-        let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(words.starts_with(&format!("!!! NODE n1 WAS MUTED: it printed {}:", BadLine::Empty)), "{text}");
-        assert!(text.contains(":\n    hello\\u{1b} \"x\"\n"), "{text}");
-    }
-
-    #[test]
-    fn an_invalid_verdict_lists_each_failed_check_with_its_finding() {
-        let text = summarized(undecided_results(), &facts());
-        assert!(text.contains("verdict         invalid\n                stats check: "), "{text}");
-        assert!(text.contains("\n                workload check: ") && text.contains(":cas nil"), "{text}");
-        assert!(text.ends_with("\nsee also        history.txt, node-logs, results.edn\n"), "{text}");
-    }
-
-    #[test]
-    fn colors_appear_only_on_a_color_terminal() {
-        assert!(!summarized(results(FixedReport::default()), &facts()).contains('\x1b'));
-        let terminal = Screen::Terminal { colors: true, width: 80 };
-        let colored =
-            summary(&assess_results(results(FixedReport::default()), Standard::Maelstrom), &facts(), terminal);
-        assert!(colored.header.contains("\x1b[32mvalid\x1b[0m"));
-    }
-}
+mod tests;

@@ -40,9 +40,7 @@ impl ClassTable {
         let cells = if format == TableFormat::Markdown { Cells::Markdown } else { Cells::Words };
         let challenges = challenges.iter().map(|challenge| challenge.name).collect();
         let mut table = Self { cells, name_width, challenges };
-
-        let width = name_width + table.title_cells().len() + LAST_WIDTH;
-        if cells == Cells::Words && width > MAX_WIDTH {
+        if cells == Cells::Words && table.width() > MAX_WIDTH {
             table.cells = Cells::Marks;
         }
         table
@@ -50,16 +48,23 @@ impl ClassTable {
 
     /// Formats the header.
     pub fn header(&self) -> String {
-        let titles = format!("{}{}{}", self.name(TITLE), self.title_cells(), self.last_cell("met"));
         match self.cells {
-            Cells::Words => titles,
+            Cells::Words => self.title_row(),
             Cells::Markdown => {
                 // The challenges stand between the column of names and the column of totals.
                 let columns = self.challenges.len() + 2;
-                format!("{titles}{}|\n", "|---".repeat(columns))
+                format!("{}{}|\n", self.title_row(), "|---".repeat(columns))
             }
             Cells::Marks => self.narrow_header(),
         }
+    }
+
+    fn title_row(&self) -> String {
+        format!("{}{}{}", self.name(TITLE), self.title_cells(), self.last_cell("met"))
+    }
+
+    fn width(&self) -> usize {
+        self.name_width + self.title_cells().len() + LAST_WIDTH
     }
 
     fn title_cells(&self) -> String {

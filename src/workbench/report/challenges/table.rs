@@ -36,34 +36,38 @@ impl Table {
             TableFormat::Text => aligned(["challenge", "result", "limit", "measured"]),
             TableFormat::Markdown => {
                 let titles = ["challenge", "command", "verdict", "limit", "measured", "best published"];
-                format!("{}{}|\n", markdown(&titles), "|---".repeat(titles.len()))
+                format!("{}{}|\n", markdown_line(&titles), "|---".repeat(titles.len()))
             }
         }
     }
 
     /// Formats the row of a challenge that `command` runs. If there was no attempt, `attempt` holds the grade to show.
     pub fn row(self, challenge: &Challenge, command: &str, attempt: Result<&ChallengeResult, Grade>) -> String {
-        let limit = limit(challenge);
-        let measured = attempt.map(measured).unwrap_or_default();
         match self.0 {
-            TableFormat::Text => {
-                let grade = Grade::of(challenge, attempt).word();
-                // The columns have no room for the spaces between the two latencies.
-                aligned([challenge.name, grade, &limit.replace(" / ", "/"), &measured.replace(" / ", "/")])
-            }
-            TableFormat::Markdown => {
-                let verdict = match attempt {
-                    Ok(result) => verdict(challenge, result),
-                    Err(grade) => grade.name(),
-                };
-                let best = match challenge.best {
-                    Some(Published { metrics, source }) => format!("[{metrics}]({source})"),
-                    None => String::new(),
-                };
-                markdown(&[challenge.name, &code_in_cell(command), verdict, &limit, &measured, &best])
-            }
+            TableFormat::Text => text_row(challenge, attempt),
+            TableFormat::Markdown => markdown_row(challenge, command, attempt),
         }
     }
+}
+
+fn text_row(challenge: &Challenge, attempt: Result<&ChallengeResult, Grade>) -> String {
+    // The columns have no room for the spaces between the two latencies.
+    let narrow = |figures: &str| figures.replace(" / ", "/");
+    let grade = Grade::of(challenge, attempt).word();
+    let measurements = attempt.map(measured).unwrap_or_default();
+    aligned([challenge.name, grade, &narrow(&limit(challenge)), &narrow(&measurements)])
+}
+
+fn markdown_row(challenge: &Challenge, command: &str, attempt: Result<&ChallengeResult, Grade>) -> String {
+    let (verdict, measurements) = match attempt {
+        Ok(result) => (verdict(challenge, result), measured(result)),
+        Err(grade) => (grade.name(), String::new()),
+    };
+    let best = match challenge.best {
+        Some(Published { metrics, source }) => format!("[{metrics}]({source})"),
+        None => String::new(),
+    };
+    markdown_line(&[challenge.name, &code_in_cell(command), verdict, &limit(challenge), &measurements, &best])
 }
 
 /// Pads the cells to fixed widths, chosen so that the longest row fits into 80 columns.
@@ -71,9 +75,17 @@ fn aligned([name, result, limit, measured]: [&str; 4]) -> String {
     format!("{name:<12}  {result:<7}  {limit:<25}  {measured}").trim_end().to_owned() + "\n"
 }
 
-fn markdown(cells: &[&str]) -> String {
-    let cell = |cell: &&str| if cell.is_empty() { "| ".to_owned() } else { format!("| {cell} ") };
-    cells.iter().map(cell).collect::<String>() + "|\n"
+/// Joins cells into a line of a Markdown table. An empty cell is a single space.
+fn markdown_line(cells: &[&str]) -> String {
+    let mut line = String::from("|");
+    for cell in cells {
+        if !cell.is_empty() {
+            line.push(' ');
+            line.push_str(cell);
+        }
+        line.push_str(" |");
+    }
+    line + "\n"
 }
 
 /// The outcome of a challenge in a table.
@@ -100,8 +112,9 @@ impl Grade {
     /// Grades an attempt. If there was no attempt, returns the grade that `attempt` holds.
     pub fn of(challenge: &Challenge, attempt: Result<&ChallengeResult, Self>) -> Self {
         match attempt {
-            Ok(attempt) if attempt.grade == Self::Met && !challenge.is_met(attempt) => Self::Missed,
-            Ok(attempt) => attempt.grade,
+            // The judge's grade does not cover the demands on the built-in nodes.
+            Ok(result) if result.grade == Self::Met && !challenge.is_met(result) => Self::Missed,
+            Ok(result) => result.grade,
             Err(grade) => grade,
         }
     }

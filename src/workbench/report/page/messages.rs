@@ -11,11 +11,16 @@ use serde::Serialize;
 
 use super::MAX_VALUE_CHARS;
 use super::chunks::ChunkWriter;
+use super::compress::deltas;
 
 /// The maximum number of elements of long lists to store in their original order. Once this limit is reached, lists are
 /// sorted before they are encoded, so that a reordering of the same values costs nothing. The sorted lists have a
 /// separate limit of the same size.
 const MAX_ELEMENTS: usize = 2_000_000;
+
+/// The positions of the two copies of a message among the fates of its record.
+const ORIGINAL: usize = 0;
+const DUPLICATE: usize = 1;
 
 /// The messages in columnar form, in send order.
 #[derive(Serialize, Default)]
@@ -82,19 +87,12 @@ impl<'a> MessageColumns<'a> {
     /// IDs and send times are stored as differences from the previous message. Endpoints and types are stored as
     /// indices into `self.names` and `self.types`, which are filled here too.
     fn add_headers(&mut self, records: &[&'a MessageRecord], journal: &Journal) {
+        self.id = deltas(records.iter().map(|record| record.id.cast_signed()));
+        self.sent_us = deltas(records.iter().map(|record| journal.us(record.sent)));
+
         let mut names = Interner::default();
         let mut types = Interner::default();
-        let mut previous_id = 0;
-        let mut previous_sent_us = 0;
         for record in records {
-            let id = record.id.cast_signed();
-            self.id.push(id - previous_id);
-            previous_id = id;
-
-            let sent_us = journal.us(record.sent);
-            self.sent_us.push(sent_us - previous_sent_us);
-            previous_sent_us = sent_us;
-
             self.src.push(names.intern(&*record.src));
             self.dest.push(names.intern(&*record.dest));
             self.kind.push(types.intern(record.header.kind.as_deref().unwrap_or("?")));
@@ -106,11 +104,11 @@ impl<'a> MessageColumns<'a> {
     /// Fills the columns with the time in flight and the fate of each message, and of its duplicate.
     fn add_flights(&mut self, records: &[&MessageRecord], journal: &Journal) {
         for (index, record) in records.iter().enumerate() {
-            let original = EncodedFlight::of_copy(record, 0, journal);
+            let original = EncodedFlight::of_copy(record, ORIGINAL, journal);
             self.took_us.push(original.took_us);
             self.fate.push(original.fate);
             if record.is_duplicated {
-                let duplicate = EncodedFlight::of_copy(record, 1, journal);
+                let duplicate = EncodedFlight::of_copy(record, DUPLICATE, journal);
                 self.again.push((index, duplicate.took_us, duplicate.fate));
             }
         }
@@ -127,46 +125,61 @@ struct EncodedFlight {
 impl EncodedFlight {
     const STILL_IN_FLIGHT: Self = Self { took_us: 0, fate: 0 };
 
-    /// Encodes the original of a message if `copy` is 0, and its duplicate if `copy` is 1.
+    /// Encodes the flight of a message. `copy` is `ORIGINAL` or `DUPLICATE`.
     fn of_copy(record: &MessageRecord, copy: usize, journal: &Journal) -> Self {
         let Some(&(ended, fate)) = record.fates.get(copy) else { return Self::STILL_IN_FLIGHT };
-        Self { took_us: journal.us(ended) - journal.us(record.sent), fate: 1 + fate_index(fate) }
+        Self { took_us: journal.us(ended) - journal.us(record.sent), fate: encode_fate(fate) }
     }
 }
 
 impl Bodies {
     /// Encodes the message bodies, one per line. The long lists in them are stored separately, as deltas.
-    ///
-    /// The lists keep their order until they have used up a shared budget of [`MAX_ELEMENTS`]. Further lists are sorted
-    /// first, which makes their deltas smaller, and have a second budget of the same size.
     fn of(records: &[&MessageRecord]) -> Self {
-        let mut original_encoder = DeltaEncoder::up_to(MAX_ELEMENTS);
-        let mut sorted_encoder = DeltaEncoder::up_to(MAX_ELEMENTS);
         let mut chunks = ChunkWriter::default();
-
+        let mut list_encoder = LongListEncoder::new();
         let mut texts = String::new();
         let mut lists = Vec::new();
         for (index, record) in records.iter().enumerate() {
             chunks.write(&record.body, &mut texts);
             texts.push('\n');
-
-            let Some(array) = record.array.as_deref() else { continue };
-            let list = array.list();
-            // An encoder returns `None` at its limit. If both do, the page gets only the length of the list.
-            let (delta, is_sorted) = match original_encoder.encode(&record.src, list) {
-                Some(delta) => (Some(delta), false),
-                None => (sorted_encoder.encode(&record.src, &sorted_copy(list)), true),
-            };
-            lists.push(LongList {
-                message: index,
-                // JavaScript indexes strings by UTF-16 code units.
-                at: record.body[..array.offset()].encode_utf16().count(),
-                length: list.len(),
-                is_sorted,
-                grown: delta.map(|delta| (delta.shared_len, joined(&delta.added))),
-            });
+            if let Some(list) = list_encoder.encode(index, record) {
+                lists.push(list);
+            }
         }
         Self { texts, lists }
+    }
+}
+
+/// Encodes long lists as deltas, with one budget for lists in their original order and one for sorted lists.
+struct LongListEncoder<'a> {
+    original: DeltaEncoder<'a>,
+    sorted: DeltaEncoder<'a>,
+}
+
+impl<'a> LongListEncoder<'a> {
+    fn new() -> Self {
+        Self { original: DeltaEncoder::up_to(MAX_ELEMENTS), sorted: DeltaEncoder::up_to(MAX_ELEMENTS) }
+    }
+
+    /// Encodes the long list of a message, if it has one. A list that exceeds the budget for the original order is
+    /// sorted, which makes its delta smaller. If that exceeds its budget too, the page gets only the list's length.
+    fn encode(&mut self, message_index: usize, record: &'a MessageRecord) -> Option<LongList> {
+        let embedded = record.array.as_deref()?;
+        let list = embedded.list();
+        let mut delta = self.original.encode(&record.src, list);
+        let needs_sorting = delta.is_none();
+        if needs_sorting {
+            delta = self.sorted.encode(&record.src, &sorted_copy(list));
+        }
+
+        Some(LongList {
+            message: message_index,
+            // JavaScript indexes strings by UTF-16 code units.
+            at: record.body[..embedded.offset()].encode_utf16().count(),
+            length: list.len(),
+            is_sorted: needs_sorting,
+            grown: delta.map(|delta| (delta.shared_len, comma_separated(&delta.added))),
+        })
     }
 }
 
@@ -176,7 +189,7 @@ fn sorted_copy(list: &Ints) -> Ints {
     elements.into()
 }
 
-fn joined(elements: &[i64]) -> String {
+fn comma_separated(elements: &[i64]) -> String {
     let mut text = String::new();
     for (index, element) in elements.iter().enumerate() {
         if index > 0 {
@@ -187,8 +200,9 @@ fn joined(elements: &[i64]) -> String {
     text
 }
 
-fn fate_index(fate: Fate) -> usize {
-    Fate::ALL.iter().position(|other| *other == fate).expect("ALL lists every fate")
+/// Numbers the fates from 1, because 0 stands for a message that is still in flight.
+fn encode_fate(fate: Fate) -> usize {
+    1 + Fate::ALL.iter().position(|other| *other == fate).expect("ALL lists every fate")
 }
 
 /// Assigns indices to distinct values in order of first occurrence.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use gossip_gloomers_diagnosis::explain::{Explanation, Site, UnusualEvent};
 use gossip_gloomers_diagnosis::findings::Findings;
-use gossip_gloomers_simulator::cluster::crash_output::cause;
+use gossip_gloomers_simulator::cluster::crash_output;
 use gossip_gloomers_simulator::cluster::warnings::{Warnings, noteworthy};
 use gossip_gloomers_simulator::network::Journal;
 use serde::Serialize;
@@ -50,7 +50,7 @@ pub(super) fn verbatim_texts(findings: &Findings, journal: &Journal) -> BTreeSet
     texts.extend(noteworthy(journal).map(|warning| warning.text));
     texts.extend(journal.mutes().iter().map(|mute| mute.line.clone()));
     for (_, lines) in findings.explanations.iter().filter_map(Explanation::quoted_stderr) {
-        texts.extend(cause(&lines));
+        texts.extend(crash_output::cause(&lines));
         texts.extend(lines);
     }
 

@@ -11,13 +11,12 @@ use std::str::FromStr;
 
 use gossip_gloomers_simulator::judge::Results;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::retry_on_intr;
 use serde::{Deserialize, Serialize};
 use tz::UtcDateTime;
 
 use super::NANOS_PER_MILLI;
 use crate::report::Run;
+use crate::report::entries::lock_if_supported;
 use crate::report::escape::Escaped;
 
 /// The maximum number of runs in the list; the newest are kept.
@@ -55,6 +54,12 @@ impl IndexRow {
             metrics: run.results().map(Metrics::of).unwrap_or_default(),
         }
     }
+
+    /// Reads the row of the run in `folder`. Returns `None` if the file is missing or malformed.
+    fn read(folder: &Path) -> Option<Self> {
+        let json = fs::read(folder.join(ROW)).ok()?;
+        serde_json::from_slice(&json).ok()
+    }
 }
 
 /// A run in the store.
@@ -68,25 +73,28 @@ struct IndexEntry {
 /// Regenerates the page atomically, using a temporary file in the run's `folder`.
 pub(super) fn update(root: &Path, folder: &Path) -> io::Result<()> {
     // On a file system without locks, one of two simultaneous runs may be missing from the page until the next run.
-    let lock = File::open(root)?;
-    retry_on_intr(|| flock(&lock, FlockOperation::LockExclusive)).ok();
+    let root_handle = File::open(root)?;
+    lock_if_supported(&root_handle);
 
     let index = root.join("index.html");
     if is_foreign(&index) {
         return Err(io::Error::other("gloomers did not write this page, so it is kept; choose another --store"));
     }
     let temporary = folder.join(".index.html");
-    fs::write(&temporary, page(root)?)?;
+    let html = page(root)?;
+    fs::write(&temporary, html)?;
     fs::rename(&temporary, index)
 }
 
-/// Returns whether `index` is a page of the user's, which it may be in a folder that `--store` names.
+/// Returns whether `index` is a page of the user's, which it may be in a folder that `--store` names. An empty or
+/// unreadable file does not count.
 fn is_foreign(index: &Path) -> bool {
     if !index.is_file() {
         return false;
     }
     let Ok(text) = fs::read(index) else { return false };
-    !text.is_empty() && memchr::memmem::find(&text, TITLE.as_bytes()).is_none()
+    let has_our_title = memchr::memmem::find(&text, TITLE.as_bytes()).is_some();
+    !text.is_empty() && !has_our_title
 }
 
 /// Returns the runs in the store, newest first. Ties are ordered by workload and name.
@@ -109,23 +117,28 @@ fn stored_runs(root: &Path) -> io::Result<Vec<IndexEntry>> {
 /// Formats the page for the store at `root`.
 fn page(root: &Path) -> io::Result<String> {
     let entries = stored_runs(root)?;
-    let mut page = HEAD.to_owned();
+    let mut page = String::new();
+    write_page(&mut page, root, &entries).expect("writing to a String cannot fail");
+    Ok(page)
+}
+
+/// Appends the HTML document that lists the `entries`, which are ordered newest first.
+fn write_page(page: &mut String, root: &Path, entries: &[IndexEntry]) -> fmt::Result {
+    page.push_str(HEAD);
     if entries.len() > MAX_RUNS {
-        writeln!(page, "<p>Showing the newest {MAX_RUNS} of {} runs.</p>", entries.len())
-            .expect("writing to a String cannot fail");
+        writeln!(page, "<p>Showing the newest {MAX_RUNS} of {} runs.</p>", entries.len())?;
     }
     page.push_str(TABLE);
     for entry in entries.iter().take(MAX_RUNS) {
-        write_row(&mut page, root, entry).expect("writing to a String cannot fail");
+        write_row(page, root, entry)?;
     }
-    page.push_str("</tbody></table></div></body></html>\n");
-    Ok(page)
+    writeln!(page, "</tbody></table></div></body></html>")
 }
 
 /// Appends the table row of a run. A run without a readable [`ROW`] file is shown as not finished.
 fn write_row(page: &mut String, root: &Path, IndexEntry { workload, name, .. }: &IndexEntry) -> fmt::Result {
     let folder = root.join(workload).join(name);
-    let row = fs::read(folder.join(ROW)).ok().and_then(|text| serde_json::from_slice::<IndexRow>(&text).ok());
+    let row = IndexRow::read(&folder);
     let link = format!("./{}/{}/", Encoded(workload), Encoded(name));
     let report = if folder.join("report.html").exists() { "report.html" } else { "" };
     let verdict = Escaped(row.as_ref().map_or("not finished", |row| &row.verdict));
