@@ -7,7 +7,7 @@ use gossip_gloomers_checker::history::{History, Op};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::runtime_log::capture;
 use gossip_gloomers_simulator::network::{Counts, EmbeddedList, Journal, MessageRecord};
-use gossip_gloomers_simulator::runner::{HostResources, TestConfig, Watch, execute};
+use gossip_gloomers_simulator::runner::{HostResources, Outcome, TestConfig, Watch, execute};
 
 /// The real time for which a report waits for the next step of a second run. A step takes microseconds, unless a node
 /// waits for a lock that the thread that prints the report holds. No verdict depends on this limit.
@@ -83,8 +83,15 @@ impl FirstRun {
     }
 
     /// Repeats the run on this thread.
-    pub(super) fn repeat(&self, watch: impl Watch) -> SecondRun {
-        self.difference(watch).map_or(SecondRun::Same, SecondRun::Differs)
+    pub(super) fn repeat(&self, mut watch: impl Watch) -> SecondRun {
+        // The observer is dropped with the run, so that a long comparison does not count as a stall.
+        let run = move || execute(&self.config, &HostResources::default(), &mut watch);
+        let difference = match capture(&self.config.nodes, None, run).result {
+            Ok(Ok(second)) => self.first_difference(&second),
+            Ok(Err(error)) => Some(Difference::Error(error.to_string())),
+            Err(_panic_payload) => Some(Difference::Panic),
+        };
+        difference.map_or(SecondRun::Same, SecondRun::Differs)
     }
 
     /// Repeats the run on another thread, which is safe while a report is being formatted. A failed `assert!` formats
@@ -108,15 +115,8 @@ impl FirstRun {
         }
     }
 
-    /// Runs the test again, and returns its first difference from this run.
-    fn difference(&self, mut watch: impl Watch) -> Option<Difference> {
-        // The observer is dropped with the run, so that a long comparison does not count as a stall.
-        let run = move || execute(&self.config, &HostResources::default(), &mut watch);
-        let second = match capture(&self.config.nodes, None, run).result {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(error)) => return Some(Difference::Error(error.to_string())),
-            Err(_) => return Some(Difference::Panic),
-        };
+    /// Returns the first difference between this run and the `second`.
+    fn first_difference(&self, second: &Outcome) -> Option<Difference> {
         if let Some(error) = &second.aborted_by {
             return Some(Difference::Error(error.to_string()));
         }

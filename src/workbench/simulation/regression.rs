@@ -8,7 +8,7 @@ use gossip_gloomers_simulator::cluster::crash_output::CrashIdentity;
 use gossip_gloomers_simulator::cluster::runtime_log::{Captured, capture, requested_level};
 use gossip_gloomers_simulator::cluster::warnings::Warnings;
 use gossip_gloomers_simulator::judge::{Failure, KnownKinds, execute_until, judge};
-use gossip_gloomers_simulator::regression::{Need, RunVerdict, read_all};
+use gossip_gloomers_simulator::regression::{Need, RegressionResult, RegressionTest, RunVerdict, read_all};
 use gossip_gloomers_simulator::runner::{HostResources, TestConfig, TestError, Unwatched};
 
 use super::Simulation;
@@ -58,8 +58,7 @@ impl Simulation {
             let test = saved.bind(&self.config).map_err(TestError::InvalidConfig)?;
             self.check_disks(&saved.name, &test.config)?;
 
-            let runs = test.runs().map(|config| run(&config, &test.needs));
-            let Some(result) = test.decide(runs) else { unreachable!("every run has a verdict") };
+            let result = run_until_decided(&test);
             summary.line(format_args!("{} {}: {result}", result.word(), saved.name));
             if !result.run_verdict.is_pass() {
                 is_valid = false;
@@ -80,6 +79,12 @@ impl Simulation {
             format!("{name}: this test was saved for nodes without disks; use Simulation::of")
         }))
     }
+}
+
+/// Repeats a regression test until it is decided. The result has the warnings of the deciding run.
+fn run_until_decided(test: &RegressionTest) -> RegressionResult<Warnings> {
+    let runs = test.runs().map(|config| run(&config, &test.needs));
+    test.decide(runs).expect("every run has a verdict")
 }
 
 /// Performs one run of a regression test, up to its first failure of any kind. A panic counts as a crash.

@@ -45,7 +45,7 @@ pub struct Report {
     warnings: Warnings,
     repeat: Repeat,
     /// The messages, if formatting the report compares them with a second run.
-    journal: Option<Journal>,
+    journal_to_compare: Option<Journal>,
     second_run: OnceCell<SecondRun>,
 }
 
@@ -63,31 +63,48 @@ impl Report {
         let edn = assessment.to_edn();
 
         let Outcome { history, counts, journal, .. } = outcome;
-        let second_run = match repeat {
-            Repeat::Always => FirstRun::new(&config, &journal, &history, counts).repeat(Unwatched).into(),
-            Repeat::Never | Repeat::ToExplain => OnceCell::new(),
-        };
-
-        // Keep the journal only if formatting the report will compare it with a second run.
         let has_failed = crash.is_some() || assessment.strict_verdict() != Verdict::True;
-        let journal = if repeat == Repeat::ToExplain && has_failed { Some(journal) } else { None };
-        Self { config, replay, assessment, crash, edn, history, counts, warnings, repeat, journal, second_run }
+        let (second_run, journal_to_compare) = match repeat {
+            Repeat::Always => {
+                let first_run = FirstRun::new(&config, &journal, &history, counts);
+                (OnceCell::from(first_run.repeat(Unwatched)), None)
+            }
+            // The second run is put off until the report is formatted.
+            Repeat::ToExplain if has_failed => (OnceCell::new(), Some(journal)),
+            Repeat::ToExplain | Repeat::Never => (OnceCell::new(), None),
+        };
+        Self {
+            config,
+            replay,
+            assessment,
+            crash,
+            edn,
+            history,
+            counts,
+            warnings,
+            repeat,
+            journal_to_compare,
+            second_run,
+        }
     }
 
     fn fails_determinism_check(&self) -> bool {
         self.repeat == Repeat::Always && matches!(self.second_run.get(), Some(SecondRun::Differs(_)))
     }
 
-    /// Returns the result of the second run, and performs that run if it is still due.
-    fn second_run(&self) -> Option<&SecondRun> {
-        let Some(journal) = &self.journal else { return self.second_run.get() };
-        let repeat = || FirstRun::new(&self.config, journal, &self.history, self.counts).repeat_on_another_thread();
-        Some(self.second_run.get_or_init(repeat))
+    /// Performs the second run, if it was put off until the report is formatted and has not happened yet.
+    fn repeat_if_due(&self) {
+        if let Some(journal) = &self.journal_to_compare {
+            self.second_run.get_or_init(|| {
+                FirstRun::new(&self.config, journal, &self.history, self.counts).repeat_on_another_thread()
+            });
+        }
     }
 
     /// Adds the warnings, and the lines on whether the seed reproduces the run. This may run the test a second time.
     fn add_warnings_and_determinism(&self, summary: &mut ShortReport<'_>) {
-        match self.second_run() {
+        self.repeat_if_due();
+        match self.second_run.get() {
             // A difference is a finding, so it precedes the warnings.
             Some(second_run @ SecondRun::Differs(_)) => {
                 summary.second_run(second_run);

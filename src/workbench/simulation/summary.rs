@@ -41,6 +41,14 @@ fn opening_word(outcome: &CheckOutcome) -> &'static str {
     }
 }
 
+/// Returns the part of a text around the character at `index`, with an ellipsis where it is cut.
+fn excerpt_around(text: &str, index: usize) -> String {
+    let skipped = index.saturating_sub(CONTEXT);
+    let ellipsis = if skipped > 0 { "…" } else { "" };
+    let rest: String = text.chars().skip(skipped).collect();
+    truncate_chars(&format!("{ellipsis}{rest}"), 2 * CONTEXT)
+}
+
 /// The lines of a short report. No text from a node can add a line or control the terminal.
 pub(super) struct ShortReport<'a> {
     config: &'a TestConfig,
@@ -57,8 +65,7 @@ impl<'a> ShortReport<'a> {
         self.lines.push(truncate_chars(&text.to_string(), MAX_QUOTE));
     }
 
-    /// Opens the report with the crash and the checks that did not pass, the likely cause first. Only the first
-    /// finding gets the verdict's word and the checker's explanation.
+    /// Opens the report with the crash and the checks that did not pass, the likely cause first.
     pub(super) fn findings(&mut self, crash: Option<&Failure>, assessment: &Assessment) {
         let mut checks = assessment.not_passed_if_strict();
         if let Some(crash) = crash {
@@ -71,10 +78,7 @@ impl<'a> ShortReport<'a> {
         for (index, outcome) in shown.iter().enumerate() {
             let is_first_finding = index == 0 && crash.is_none();
             if is_first_finding {
-                self.line(format_args!("{}: {}", opening_word(outcome), outcome.reason()));
-                if outcome.check.row().subject == Subject::History {
-                    self.explanation(outcome, &assessment.results.workload.paragraphs());
-                }
+                self.first_finding(outcome, assessment);
             } else {
                 self.line(format_args!("also: {}", outcome.reason()));
             }
@@ -83,6 +87,14 @@ impl<'a> ShortReport<'a> {
         if !only_named.is_empty() {
             let names: Vec<_> = only_named.iter().map(|it| it.check.name()).collect();
             self.line(format_args!("also not passed: {}", names.join(", ")));
+        }
+    }
+
+    /// Adds the finding that opens the report. Only this one gets the verdict's word and the checker's explanation.
+    fn first_finding(&mut self, outcome: &CheckOutcome, assessment: &Assessment) {
+        self.line(format_args!("{}: {}", opening_word(outcome), outcome.reason()));
+        if outcome.check.row().subject == Subject::History {
+            self.explanation(outcome, &assessment.results.workload.paragraphs());
         }
     }
 
@@ -160,16 +172,13 @@ impl<'a> ShortReport<'a> {
         let first_body = first.as_ref().map(OwnedMessage::body).unwrap_or_default();
         let second_body = second.as_ref().map(OwnedMessage::body).unwrap_or_default();
         let first_difference = first_body.chars().zip(second_body.chars()).position(|(a, b)| a != b);
-        let skipped = first_difference.unwrap_or(0).saturating_sub(CONTEXT);
-        let ellipsis = if skipped > 0 { "…" } else { "" };
 
         for (run, message, body) in [(1, first, first_body), (2, second, second_body)] {
             let Some(OwnedMessage { sent, src, dest, .. }) = message else {
                 self.line(format_args!("  run {run}: no further message"));
                 continue;
             };
-            let rest: String = body.chars().skip(skipped).collect();
-            let excerpt = truncate_chars(&format!("{ellipsis}{rest}"), 2 * CONTEXT);
+            let excerpt = excerpt_around(&body, first_difference.unwrap_or(0));
             self.line(format_args!("  run {run}: {src} > {dest} at {:.6} s: {excerpt}", sent.as_secs_f64()));
         }
     }
