@@ -173,15 +173,15 @@ impl Swarm {
 
         for name in Self::option_names() {
             if let Some(value) = self.option_value(name) {
-                // A switch has an empty value, and must not end in a space.
-                parts.push(format!("--{name} {value}").trim_end().to_owned());
+                parts.push(format!("--{name} {value}"));
             }
         }
-
         if !self.arguments.is_empty() {
-            parts.push(format!("-- {}", self.arguments.join(" ")).trim_end().to_owned());
+            parts.push(format!("-- {}", self.arguments.join(" ")));
         }
-        parts.join(" ")
+
+        // An empty value, such as that of a switch, must not leave a space behind.
+        parts.iter().map(|part| part.trim_end()).collect::<Vec<_>>().join(" ")
     }
 
     /// Returns the names of all options: [`FIRST_OPTIONS`], and then the others in the order of their table.
@@ -276,15 +276,8 @@ impl Swarm {
         is_canceled: &IsCanceled<'_>,
     ) -> SwarmReport {
         let coverage = Mutex::new(Coverage::default());
-        let sources = self.stored_cases().chain(self.seeds.iter().map(CaseSource::Seed));
         let is_testing_over = || should_stop(SwarmPhase::Tests) || is_canceled();
-        // `parallel_map` drops all results after the first `None`. The extra `Some` prevents that, so that a canceled
-        // test does not discard later tests that have finished.
-        let results = parallel_map(self.jobs, sources, &is_testing_over, |source| {
-            Some(self.run_test(source, &coverage, on_event, is_canceled))
-        });
-        let mut cases: Vec<_> = results.into_iter().flatten().collect();
-        cases.sort_by_key(|case| case.outcome.seed);
+        let mut cases = self.run_tests(&coverage, on_event, &is_testing_over, is_canceled);
         // Read this before shrinking, because canceling the shrinking does not make the tests incomplete.
         let is_complete = !is_canceled();
 
@@ -298,6 +291,25 @@ impl Swarm {
         report
     }
 
+    /// Runs the shard's tests in parallel, the corpus first. Returns those that finished, sorted by seed.
+    fn run_tests(
+        &self,
+        coverage: &Mutex<Coverage>,
+        on_event: &(dyn Fn(SwarmEvent<'_>) + Sync),
+        is_testing_over: &IsCanceled<'_>,
+        is_canceled: &IsCanceled<'_>,
+    ) -> Vec<FinishedCase> {
+        let sources = self.stored_cases().chain(self.seeds.iter().map(CaseSource::Seed));
+        // `parallel_map` drops all results after the first `None`. The extra `Some` prevents that, so that a canceled
+        // test does not discard later tests that have finished.
+        let results = parallel_map(self.jobs, sources, is_testing_over, |source| {
+            Some(self.run_test(source, coverage, on_event, is_canceled))
+        });
+        let mut cases: Vec<_> = results.into_iter().flatten().collect();
+        cases.sort_by_key(|case| case.outcome.seed);
+        cases
+    }
+
     /// Runs one test, reports its start and end, and moves its assertions to `coverage`. Returns `None` if canceled.
     fn run_test(
         &self,
@@ -309,6 +321,7 @@ impl Swarm {
         let (test, replay) = self.test(source);
         let command = match source {
             CaseSource::Seed(_) => Some(replay.command(&test.config)),
+            // A stored test may have many runs, so no single command stands for it.
             CaseSource::Stored(_) => None,
         };
         on_event(SwarmEvent::Started { seed: test.config.seed, command });

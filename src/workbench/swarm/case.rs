@@ -23,7 +23,7 @@ use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
 
 use super::exposure::Exposure;
-use super::failed::FailedCase;
+use super::failed::{FailedCase, KindFinding};
 use super::replay::Replay;
 use super::takeovers::LeaderCounts;
 use super::undecided::UndecidedCase;
@@ -56,10 +56,8 @@ pub struct CaseOutcome {
     pub failure: Option<FailedCase>,
     /// The plan that replays the test, if it failed. For a missed challenge, it is the test itself.
     pub plan: Option<Box<TestConfig>>,
-    /// The needs of a regression test for each of the failure's kinds, in their order.
-    pub needs: Vec<Vec<Need>>,
-    /// In real time, the start of a search for each of the failure's kinds, in their order.
-    pub shrink_starts: Vec<Option<ShrinkStart>>,
+    /// The details of each of the failure's kinds, in the order of its findings.
+    pub(super) kinds: Vec<KindDetails>,
     /// The reason why the verdict is unknown, if it is.
     pub undecided_case: Option<UndecidedCase>,
     /// The faults that the run has met.
@@ -79,6 +77,34 @@ pub struct CaseOutcome {
     pub assertions: Option<Assertions>,
 }
 
+/// The data about one kind of failure that is kept after the run's journal is dropped.
+#[derive(Debug, Clone)]
+pub(super) struct KindDetails {
+    /// The needs of a regression test for the kind.
+    pub(super) needs: Vec<Need>,
+    /// The start of a search in real time, if the run can be shrunk.
+    pub(super) shrink_start: Option<Box<ShrinkStart>>,
+}
+
+impl KindDetails {
+    /// Returns the details for each of a run's `findings`.
+    fn of_findings(findings: &[KindFinding], config: &TestConfig, run: JudgedRun) -> Vec<Self> {
+        let mut kinds: Vec<_> = findings
+            .iter()
+            .map(|finding| Self { needs: Need::of(config, &run.outcome, &finding.kind), shrink_start: None })
+            .collect();
+
+        // A run in real time cannot be repeated, so its searches must start from this outcome.
+        if !config.virtual_time {
+            let test = FinishedTest::new(config, run.outcome);
+            for (details, finding) in kinds.iter_mut().zip(findings) {
+                details.shrink_start = ShrinkStart::of(&test, &run.judgement, Some(&finding.kind)).map(Box::new);
+            }
+        }
+        kinds
+    }
+}
+
 impl CaseOutcome {
     /// Collects the figures of a run. The caller adds the failure, if there is one.
     fn measure(
@@ -92,8 +118,7 @@ impl CaseOutcome {
             seed: config.seed,
             failure: None,
             plan: None,
-            needs: Vec::new(),
-            shrink_starts: Vec::new(),
+            kinds: Vec::new(),
             undecided_case,
             exposure: Exposure::of(config, outcome, judgement),
             leaders: LeaderCounts::of(config, outcome),
@@ -106,31 +131,25 @@ impl CaseOutcome {
         }
     }
 
-    /// Records the failure of a run and the plan that replays it. Also fills `needs` and, in real time,
-    /// `shrink_starts`. Both get one element for each kind of failure, in the order of the findings.
-    fn record_failure(
-        &mut self,
-        config: &TestConfig,
-        JudgedRun { outcome, judgement }: JudgedRun,
-        first_failure: &Failure,
-        replay: &Replay,
-    ) {
-        let run = FinishedRun { config, outcome: &outcome };
-        let recorded_plan = run.to_plan(Messages::Seeded);
-        let failed = FailedCase::of(run, &recorded_plan, &judgement, first_failure, replay);
+    /// Records the failure of a run, the plan that replays it, and the details of its kinds.
+    fn record_failure(&mut self, config: &TestConfig, run: JudgedRun, first_failure: &Failure, replay: &Replay) {
+        let finished = FinishedRun { config, outcome: &run.outcome };
+        let recorded_plan = finished.to_plan(Messages::Seeded);
+        let failed = FailedCase::of(finished, &recorded_plan, &run.judgement, first_failure, replay);
         let findings = failed.findings();
-        self.failure = Some(FailedCase { is_unchecked: self.undecided_case.is_some(), ..failed });
 
         // Some failures show only in a test of full length. For those, keep the original test instead of the plan.
         let needs_whole_run = findings.iter().any(|it| it.kind.needs(Premise::WholeRun));
-        self.plan = Some(Box::new(if needs_whole_run { config.clone() } else { recorded_plan }));
-        self.needs = findings.iter().map(|it| Need::of(config, &outcome, &it.kind)).collect();
+        let plan = if needs_whole_run { config.clone() } else { recorded_plan };
 
-        // A run in real time cannot be repeated, so its searches must start from this outcome.
-        if !config.virtual_time {
-            let test = FinishedTest::new(config, outcome);
-            self.shrink_starts = findings.iter().map(|it| ShrinkStart::of(&test, &judgement, Some(&it.kind))).collect();
-        }
+        self.failure = Some(FailedCase { is_unchecked: self.undecided_case.is_some(), ..failed });
+        self.plan = Some(Box::new(plan));
+        self.kinds = KindDetails::of_findings(&findings, config, run);
+    }
+
+    /// Returns the failure of a test that is known to have failed.
+    pub(super) const fn failure_mut(&mut self) -> &mut FailedCase {
+        self.failure.as_mut().expect("the test has failed")
     }
 }
 
@@ -205,10 +224,9 @@ fn outcome_to_report(
     };
     let decision = test.decide(runs.inspect(remember_known_failure))?;
 
-    if first_known_failure.is_some() && decision.verdict() == Verdict::True {
-        first_known_failure
-    } else {
-        Some(decision.data)
+    match first_known_failure {
+        Some(outcome) if decision.verdict() == Verdict::True => Some(outcome),
+        _ => Some(decision.data),
     }
 }
 
@@ -224,14 +242,14 @@ fn lazy_runs<R: Send>(
     let is_parallel = !test.config.virtual_time && test.repetitions != 1;
     let mut configs = test.runs();
     let run_next_batch = move || {
-        if is_parallel {
-            let jobs = default_jobs();
-            let results = parallel_map(jobs, configs.by_ref().take(jobs), is_canceled, &run_repetition);
-            if results.is_empty() { None } else { Some(results) }
-        } else {
+        if !is_parallel {
             let config = configs.next()?;
-            Some(vec![run_repetition(config)?])
+            return run_repetition(config).map(|result| vec![result]);
         }
+        let jobs = default_jobs();
+        let batch = configs.by_ref().take(jobs);
+        let results = parallel_map(jobs, batch, is_canceled, &run_repetition);
+        if results.is_empty() { None } else { Some(results) }
     };
     std::iter::from_fn(run_next_batch).flatten()
 }
@@ -251,16 +269,17 @@ fn run_once(
     let is_new = |kind: &FailureKind, failure: &Failure| !known.contains(kind, &failure.aliases);
     let run = run_and_judge_within(config, None, budget, &is_new, is_canceled).ok()?;
 
-    let verdict = RunVerdict::of(config, &run.outcome, &run.judgement, needs, known);
+    let verdict_ignoring = |kinds: &KnownKinds| RunVerdict::of(config, &run.outcome, &run.judgement, needs, kinds);
+    let verdict = verdict_ignoring(known);
     let undecided_case = UndecidedCase::of(config, replay, &verdict);
-    let mut case = CaseOutcome::measure(config, &run.outcome, &run.judgement, undecided_case);
+    let mut outcome = CaseOutcome::measure(config, &run.outcome, &run.judgement, undecided_case);
 
-    // `verdict` ignores the `--known` kinds of failure. The report lists them too, so decide again without that filter.
-    let unfiltered_verdict = RunVerdict::of(config, &run.outcome, &run.judgement, needs, &KnownKinds::default());
+    // A known failure does not fail the test, but the report still lists it.
+    let unfiltered_verdict = verdict_ignoring(&KnownKinds::default());
     if let Some(first_failure) = unfiltered_verdict.failure() {
-        case.record_failure(config, run, first_failure, replay);
+        outcome.record_failure(config, run, first_failure, replay);
     }
-    Some((verdict, case))
+    Some((verdict, outcome))
 }
 
 /// Finds the smallest plan for a `kind` of failure, starting from `tests` that have it, and makes its regression test.
@@ -272,7 +291,8 @@ pub(super) fn shrink_kind(
     is_canceled: &IsCanceled<'_>,
 ) -> Option<ShrunkKind> {
     let candidates: Vec<_> = tests.into_iter().take(MAX_SEARCHES).collect();
-    let plans = shrink_until_short(&candidates, kind, min_nodes, is_canceled);
+    let search = KindSearch { kind, min_nodes, total_work: AtomicU64::new(0), is_canceled };
+    let plans = search.shrink_until_short(&candidates);
     let shortest = plans.into_iter().min_by_key(|plan| plan_length(&plan.shrunk))?;
 
     let CandidatePlan { candidate_index, original_work, shrunk } = shortest;
@@ -291,35 +311,76 @@ struct CandidatePlan {
     shrunk: Shrunk,
 }
 
-/// Shrinks one candidate after another, because a search can end in a local minimum. Stops once a plan is short, the
-/// budget of work is used up, or the search is canceled. Returns the plans of the candidates that failed again.
-fn shrink_until_short(
-    candidates: &[(TestConfig, Replay)],
-    kind: &FailureKind,
+/// The search for a short plan of one kind of failure, in virtual time.
+struct KindSearch<'a> {
+    kind: &'a FailureKind,
     min_nodes: usize,
-    is_canceled: &IsCanceled<'_>,
-) -> Vec<CandidatePlan> {
-    let total_work = AtomicU64::new(0);
-    let mut plans = Vec::new();
-    for (candidate_index, (config, replay)) in candidates.iter().enumerate() {
-        // The swarm keeps no journals, so the test runs again. That fails only if it is canceled.
-        COMMAND_ON_PANIC.set(replay.command(config));
-        let Ok(run) = run_and_judge(config, None, &|found, _| found == kind, is_canceled) else { break };
-        let original_work = run.outcome.work;
-        total_work.fetch_add(original_work, Ordering::Relaxed);
+    /// The work of all runs so far, over all candidates.
+    total_work: AtomicU64,
+    is_canceled: &'a IsCanceled<'a>,
+}
 
-        let test = FinishedTest::new(config, run.outcome);
-        if let Some(shrunk) = shrink_test(&test, &run.judgement, kind, min_nodes, &total_work, is_canceled) {
-            plans.push(CandidatePlan { candidate_index, original_work, shrunk });
+impl KindSearch<'_> {
+    /// Shrinks one candidate after another, because shrinking can end in a local minimum. Returns the plans of the
+    /// candidates that failed again.
+    fn shrink_until_short(&self, candidates: &[(TestConfig, Replay)]) -> Vec<CandidatePlan> {
+        let mut plans = Vec::new();
+        for (candidate_index, (config, replay)) in candidates.iter().enumerate() {
+            let command = replay.command(config);
+            let Some(run) = self.rerun_unless_canceled(config, &command) else { break };
+            let original_work = run.outcome.work;
+            if let Some(shrunk) = self.shrink_run(config, run, &command) {
+                plans.push(CandidatePlan { candidate_index, original_work, shrunk });
+            }
+            if self.should_stop(&plans) {
+                break;
+            }
         }
-
-        let has_short_plan = plans.iter().any(|plan| plan_length(&plan.shrunk) <= FEW_OPERATIONS);
-        let is_over_budget = total_work.load(Ordering::Relaxed) >= MAX_WORK_OF_SEARCHES;
-        if has_short_plan || is_over_budget || is_canceled() {
-            break;
-        }
+        plans
     }
-    plans
+
+    fn should_stop(&self, plans: &[CandidatePlan]) -> bool {
+        let has_short_plan = plans.iter().any(|plan| plan_length(&plan.shrunk) <= FEW_OPERATIONS);
+        let is_over_budget = self.total_work.load(Ordering::Relaxed) >= MAX_WORK_OF_SEARCHES;
+        has_short_plan || is_over_budget || (self.is_canceled)()
+    }
+
+    /// Runs a candidate again, because the swarm keeps no journals. `command` is printed if a node panics.
+    fn rerun_unless_canceled(&self, config: &TestConfig, command: &str) -> Option<JudgedRun> {
+        COMMAND_ON_PANIC.set(command.to_owned());
+        let run = run_until_kind(config, self.kind, self.is_canceled)?;
+        self.add_work(run.outcome.work);
+        Some(run)
+    }
+
+    /// Returns the minimal plan of a run, if a plan reproduces its failure. `command` is printed if a node panics.
+    fn shrink_run(&self, config: &TestConfig, run: JudgedRun, command: &str) -> Option<Shrunk> {
+        let test = FinishedTest::new(config, run.outcome);
+        // The swarm already shrinks several failures in parallel.
+        let threads = 1;
+        let settings = Settings {
+            limits: Limits { runs: MAX_RUNS_OF_SEARCH, ..Limits::for_cause(MAX_RUNS, threads, test.outcome.work) },
+            kind: Some(self.kind),
+            min_nodes: self.min_nodes,
+            // Do not replace partitions with single lost messages. The report names the faults that the plan needs, and
+            // would then blame message loss although a partition is enough.
+            narrows_partitions: false,
+            is_canceled: self.is_canceled,
+            // The command also reproduces a panic in a variant, because `gloomers test` tries the same variants.
+            before_run: &|_| COMMAND_ON_PANIC.set(command.to_owned()),
+            after_run: &|cost| self.add_work(cost.work),
+        };
+        shrink(&test, &run.judgement, settings).filter(|shrunk| shrunk.minimal.failure.is_some())
+    }
+
+    fn add_work(&self, work: u64) {
+        self.total_work.fetch_add(work, Ordering::Relaxed);
+    }
+}
+
+/// Runs and judges a test, which ends early at a failure of this `kind`. Returns `None` if the run is canceled.
+fn run_until_kind(config: &TestConfig, kind: &FailureKind, is_canceled: &IsCanceled<'_>) -> Option<JudgedRun> {
+    run_and_judge(config, None, &|found, _| found == kind, is_canceled).ok()
 }
 
 /// Returns the number of operations in the minimal plan.
@@ -327,41 +388,10 @@ fn plan_length(shrunk: &Shrunk) -> usize {
     shrunk.minimal.config.scenario.operations()
 }
 
-/// Searches for a minimal plan that fails with this `kind`, and adds the work of the search to `total_work`. Returns
-/// `None` if no plan reproduces the failure.
-///
-/// The caller must have set the thread-local `COMMAND_ON_PANIC` to the command of `test`.
-fn shrink_test(
-    test: &FinishedTest<'_>,
-    judgement: &Judgement,
-    kind: &FailureKind,
-    min_nodes: usize,
-    total_work: &AtomicU64,
-    is_canceled: &IsCanceled<'_>,
-) -> Option<Shrunk> {
-    let command = COMMAND_ON_PANIC.with_borrow(String::clone);
-    let settings = Settings {
-        // Use one thread, because the swarm already shrinks several failures in parallel.
-        limits: Limits { runs: MAX_RUNS_OF_SEARCH, ..Limits::for_cause(MAX_RUNS, 1, test.outcome.work) },
-        kind: Some(kind),
-        min_nodes,
-        // Do not replace partitions with single lost messages. The report names the faults that the plan needs, and
-        // would then blame message loss although a partition is enough.
-        narrows_partitions: false,
-        is_canceled,
-        // The test's command also reproduces a panic in a variant, because `gloomers test` tries the same variants.
-        before_run: &|_| COMMAND_ON_PANIC.set(command.clone()),
-        after_run: &|cost| {
-            total_work.fetch_add(cost.work, Ordering::Relaxed);
-        },
-    };
-    shrink(test, judgement, settings).filter(|shrunk| shrunk.minimal.failure.is_some())
-}
-
 /// Like [`shrink_kind`], for tests in real time. Searches are slow there, so the first plan that is found wins.
 /// `starts` has one item per candidate, which is `None` if that test cannot be shrunk.
 pub(super) fn shrink_in_real_time(
-    starts: impl Iterator<Item = Option<ShrinkStart>>,
+    starts: impl Iterator<Item = Option<Box<ShrinkStart>>>,
     kind: &FailureKind,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<ShrunkKind> {
@@ -377,68 +407,44 @@ pub(super) fn shrink_in_real_time(
 
     let usable_starts = starts.enumerate().filter_map(|(index, start)| Some((index, start?)));
     for (candidate_index, start) in usable_starts.take(MAX_REAL_TIME_SEARCHES) {
-        if let Some(shrunk) = start.shrink(settings) {
-            let regression =
-                regression::make(&shrunk.minimal.config, REAL_TIME_WORK, &shrunk, Some(kind), MAX_RUNS, is_canceled);
-            return Some(ShrunkKind { candidate_index, shrunk, regression });
-        }
+        let Some(shrunk) = start.shrink(settings) else { continue };
+        let plan = &shrunk.minimal.config;
+        let regression = regression::make(plan, REAL_TIME_WORK, &shrunk, Some(kind), MAX_RUNS, is_canceled);
+        return Some(ShrunkKind { candidate_index, shrunk, regression });
     }
     None
 }
 
-/// Returns whether the report on a run that has this `kind` of failure is certain to start with it. After a crash, that
-/// is assumed only if the run has no other kind.
+/// Returns whether the report on a run that has this `kind` of failure is certain to start with it.
 fn is_reported_first(kind: &FailureKind, JudgedRun { outcome, judgement }: &JudgedRun) -> bool {
     let failures = failures_by_kind(outcome, judgement);
-    if outcome.crashes.is_empty() {
-        failures.first().is_some_and(|(first, _)| first == kind)
-    } else {
-        failures.len() == 1
+    if !outcome.crashes.is_empty() {
+        // The judge combines all crashes and violations into one failure, so only a sole kind is certain to be first.
+        return failures.len() == 1;
     }
+    failures.first().is_some_and(|(first_kind, _)| first_kind == kind)
 }
 
 /// Runs a test again to get the story of its failure, which is a timeline of the events that led to it. The second run
 /// is needed because the swarm keeps no journals.
 ///
-/// Returns the title followed by the rows. Returns no lines if there is no story, if the run is canceled, or if the
+/// Returns the title followed by the rows. Returns `None` if there is no story, if the run is canceled, or if the
 /// test's report starts with a failure other than `kind`.
-pub(super) fn story(config: &TestConfig, kind: &FailureKind, is_canceled: &IsCanceled<'_>) -> Vec<String> {
+pub(super) fn rerun_for_story(
+    config: &TestConfig,
+    kind: &FailureKind,
+    is_canceled: &IsCanceled<'_>,
+) -> Option<Vec<String>> {
     if !config.virtual_time || !may_have_story(config, kind) || is_canceled() {
-        return Vec::new();
+        return None;
     }
-
-    let Ok(run) = run_and_judge(config, None, &|found, _| found == kind, is_canceled) else { return Vec::new() };
+    let run = run_until_kind(config, kind, is_canceled)?;
     if !is_reported_first(kind, &run) {
-        return Vec::new();
+        return None;
     }
 
     let diagnosis = diagnose(&FinishedTest::new(config, run.outcome), &run.judgement);
-    let Some(story) = diagnosis.findings.story else { return Vec::new() };
-    std::iter::once(format!("story: {}:", story.title())).chain(story.lines()).collect()
-}
-
-/// Returns the best test that a corpus can keep for the kind at `kind_index` of a failed run: a reliable regression
-/// test, or else the minimal plan, or else the whole plan.
-pub(super) fn corpus_entry(outcome: &CaseOutcome, kind_index: usize, result: Option<&ShrunkKind>) -> RegressionTest {
-    if let Some(ShrunkKind { regression: Regression::Reliable(test, _), .. }) = result {
-        return (**test).clone();
-    }
-
-    let failed = outcome.failure.as_ref().expect("the test has failed");
-    let mut plan = outcome.plan.as_deref().expect("a failed test has its plan");
-    let mut finding = failed.findings().swap_remove(kind_index).failure;
-
-    // A plan shrunk for several processors is not kept: it may name instruction addresses, which change with the build.
-    if let Some(ShrunkKind { shrunk, .. }) = result
-        && shrunk.minimal.config.processors == 1
-    {
-        plan = &shrunk.minimal.config;
-        // If the run has several kinds, the minimal test's failure may describe the wrong one.
-        if failed.kinds.len() == 1
-            && let Some(failure) = &shrunk.minimal.failure
-        {
-            finding = failure.to_string();
-        }
-    }
-    RegressionTest { finding, needs: outcome.needs[kind_index].clone(), ..RegressionTest::single(plan.clone()) }
+    let story = diagnosis.findings.story?;
+    let heading = format!("story: {}:", story.title());
+    Some(std::iter::once(heading).chain(story.lines()).collect())
 }

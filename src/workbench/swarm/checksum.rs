@@ -22,26 +22,28 @@ pub(super) fn build_checksum(config: &TestConfig) -> Option<String> {
 /// missing.
 fn program_files(config: &TestConfig) -> Option<Vec<PathBuf>> {
     let resolved = config.resolved().ok()?;
-    let mut files = Vec::new();
-    // If the program is an interpreter, the first file among its arguments is the user's code.
-    match &resolved.subject {
-        NodeSource::Program(path) => {
-            files.push(path.clone());
-            let script = config.arguments.iter().map(PathBuf::from).find(|path| path.is_file());
-            files.extend(script);
-        }
-        NodeSource::Server(server) => {
-            // A file after a redirection is output, not code.
-            let words = server.command.split_whitespace().take_while(|word| !word.contains('>'));
-            let mut paths = words.map(PathBuf::from);
-            let program = paths.next();
-            let script = paths.find(|path| path.is_file());
-            files.extend(program);
-            files.extend(script);
-        }
-        NodeSource::Builtin | NodeSource::Engines(_) => {}
-    }
+    let mut files = match &resolved.subject {
+        NodeSource::Program(path) => program_and_script(path.clone(), config.arguments.iter().map(PathBuf::from)),
+        NodeSource::Server(server) => files_of_shell_command(&server.command),
+        NodeSource::Builtin | NodeSource::Engines(_) => Vec::new(),
+    };
     files.extend(resolved.client.map(|client| client.path));
     files.extend(resolved.checker);
     Some(files)
+}
+
+/// Guesses the files that a shell command runs from its words, without interpreting quotes.
+fn files_of_shell_command(command: &str) -> Vec<PathBuf> {
+    // A file after a redirection is output, not code.
+    let mut words = command.split_whitespace().take_while(|word| !word.contains('>')).map(PathBuf::from);
+    let Some(program) = words.next() else { return Vec::new() };
+    program_and_script(program, words)
+}
+
+/// Returns a program and the first file among its arguments, which is the user's code if the program is an interpreter.
+fn program_and_script(program: PathBuf, mut arguments: impl Iterator<Item = PathBuf>) -> Vec<PathBuf> {
+    match arguments.find(|path| path.is_file()) {
+        Some(script) => vec![program, script],
+        None => vec![program],
+    }
 }

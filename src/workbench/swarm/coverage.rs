@@ -34,6 +34,16 @@ struct Covered {
 }
 
 impl Covered {
+    /// Adds the coverage of the same assertion in other tests.
+    fn merge(&mut self, other: Self) {
+        self.reached = self.reached.saturating_add(other.reached);
+        // Keep the lowest location, so that the order of merging does not matter.
+        self.location = match (self.location.take(), other.location) {
+            (Some(ours), Some(theirs)) => Some(ours.min(theirs)),
+            (ours, theirs) => ours.or(theirs),
+        };
+    }
+
     fn describe(&self) -> String {
         let location = self.location.as_ref().map(|location| format!(" at {location}")).unwrap_or_default();
         format!("{}{location}", self.assertion)
@@ -56,12 +66,7 @@ impl Coverage {
         let mut totals = BTreeMap::<Assertion, Covered>::new();
         for covered in self.known.drain(..).chain(other.known) {
             if let Some(total) = totals.get_mut(&covered.assertion) {
-                total.reached = total.reached.saturating_add(covered.reached);
-                // Keep the lowest location, so that the order of merging does not matter.
-                total.location = match (total.location.take(), covered.location) {
-                    (Some(ours), Some(theirs)) => Some(ours.min(theirs)),
-                    (ours, theirs) => ours.or(theirs),
-                };
+                total.merge(covered);
             } else {
                 totals.insert(covered.assertion.clone(), covered);
             }

@@ -1,31 +1,85 @@
 //! Turns one failed test of each new kind into the kind's example, with a minimal plan, a story and a corpus entry.
 
+use gossip_gloomers_diagnosis::regression::Regression;
+use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_simulator::judge::FailureKind;
 use gossip_gloomers_simulator::regression::RegressionTest;
 
-use super::case::{ShrunkKind, corpus_entry, shrink_in_real_time, shrink_kind, story};
-use super::groups::{self, GroupMember, KindGroup, Standing};
+use super::case::{CaseOutcome, ShrunkKind, rerun_for_story, shrink_in_real_time, shrink_kind};
+use super::groups::{self, FindingIndex, KindGroup, Standing};
 use super::shrunk::ShrunkCase;
 use super::{FinishedCase, MIN_NODES, Swarm, SwarmEvent};
 
 /// The tests that may become the example of one kind.
-struct KindCandidates<'a> {
-    group: &'a KindGroup<'a>,
-    /// At least one member of the group, the best first.
-    members: Vec<&'a GroupMember<'a>>,
+struct KindCandidates {
+    kind: FailureKind,
+    /// At least one finding of the kind, the best first.
+    findings: Vec<FindingIndex>,
+    needs_corpus_entry: bool,
 }
 
-impl<'a> KindCandidates<'a> {
-    /// Selects the members of `group` that are worth shrinking, best first. These are the best member and all others of
-    /// its class, which is the part of the rank that ignores the length of a test.
-    fn select(group: &'a KindGroup<'a>, failed_cases: &[&mut FinishedCase]) -> Self {
-        let mut members: Vec<_> = group.members.iter().collect();
-        // A test that depended on the real clock comes last, because it may not fail again.
-        members.sort_by_key(|it| (failed_cases[it.failure_index].outcome.is_inexact, it.rank()));
-        let best_class = members[0].rank().class;
-        members.retain(|it| it.rank().class == best_class);
-        Self { group, members }
+impl KindCandidates {
+    /// Picks the candidate that was shrunk, or else the best one.
+    fn pick_example(&self, shrunk_kind: Option<ShrunkKind>) -> KindExample<'_> {
+        let chosen = shrunk_kind.as_ref().map_or(0, |it| it.candidate_index);
+        KindExample { kind: &self.kind, index: self.findings[chosen], shrunk_kind }
+    }
+}
+
+/// Returns the findings of a group that are worth shrinking, best first. These are the best one and all others of its
+/// class, which is the part of the rank that ignores the length of a test.
+fn best_findings(group: &KindGroup<'_>, cases: &[FinishedCase]) -> Vec<FindingIndex> {
+    let mut members: Vec<_> = group.members.iter().collect();
+    // A test that depended on the real clock comes last, because it may not fail again.
+    members.sort_by_key(|member| (cases[member.index.case].outcome.is_inexact, member.rank()));
+
+    let best_class = members.first().expect("a group has a member").rank().class;
+    members.iter().filter(|member| member.rank().class == best_class).map(|member| member.index).collect()
+}
+
+/// The finding that stands for one kind in the report.
+struct KindExample<'a> {
+    kind: &'a FailureKind,
+    index: FindingIndex,
+    shrunk_kind: Option<ShrunkKind>,
+}
+
+impl KindExample<'_> {
+    /// Returns the best test that a corpus can keep for the example, given the `outcome` of its case: a reliable
+    /// regression test, or else the minimal plan, or else the whole plan.
+    fn corpus_entry(&self, outcome: &CaseOutcome) -> RegressionTest {
+        if let Some(ShrunkKind { regression: Regression::Reliable(test, _), .. }) = &self.shrunk_kind {
+            return RegressionTest::clone(test);
+        }
+
+        let plan = match self.storable_shrunk() {
+            Some(shrunk) => &shrunk.minimal.config,
+            None => outcome.plan.as_deref().expect("a failed test has its plan"),
+        };
+        RegressionTest {
+            finding: self.describe_for_corpus(outcome),
+            needs: outcome.kinds[self.index.kind].needs.clone(),
+            ..RegressionTest::single(plan.clone())
+        }
+    }
+
+    /// Returns the shrunk test, unless it has several processors. Such a plan may name instruction addresses, which
+    /// change with the build.
+    fn storable_shrunk(&self) -> Option<&Shrunk> {
+        let shrunk = &self.shrunk_kind.as_ref()?.shrunk;
+        if shrunk.minimal.config.processors == 1 { Some(shrunk) } else { None }
+    }
+
+    /// Describes the failure that the corpus entry guards against, preferably as the minimal test shows it.
+    fn describe_for_corpus(&self, outcome: &CaseOutcome) -> String {
+        let failed = outcome.failure.as_ref().expect("the test has failed");
+        let minimal_failure = self.storable_shrunk().and_then(|shrunk| shrunk.minimal.failure.as_ref());
+        match minimal_failure {
+            // If the run has several kinds, the minimal test's failure may describe the wrong one.
+            Some(failure) if failed.kinds.len() == 1 => failure.to_string(),
+            _ => failed.findings()[self.index.kind].failure.clone(),
+        }
     }
 }
 
@@ -42,54 +96,48 @@ impl Swarm {
         stops_shrinking: &IsCanceled<'_>,
         is_canceled: &IsCanceled<'_>,
     ) -> Vec<(u64, RegressionTest)> {
-        let mut failed_cases: Vec<_> = cases.iter_mut().filter(|case| case.outcome.failure.is_some()).collect();
-        // Group clones of the failures, because the cases are changed while the groups exist. Both lists have the same
-        // order, so a group's indices into `failures` also apply to `failed_cases`.
-        let failures: Vec<_> = failed_cases.iter().filter_map(|case| case.outcome.failure.clone()).collect();
-        let groups = groups::by_kind(&failures, &self.known);
-        let new_kinds: Vec<_> = groups::detailed(&groups)
-            .filter(|group| group.standing == Standing::New)
-            .map(|group| KindCandidates::select(group, &failed_cases))
-            .collect();
+        let new_kinds = self.candidates_of_new_kinds(cases);
+        let shrunk_kinds = self.shrink_kinds(&new_kinds, cases, on_event, stops_shrinking);
 
-        let shrunk_kinds = self.shrink_kinds(&new_kinds, &failed_cases, on_event, stops_shrinking);
-        self.store_examples(new_kinds.into_iter().zip(shrunk_kinds), &mut failed_cases, is_canceled)
-    }
-
-    /// Stores the story and the shrunk test of each kind in the case that becomes its example. Returns the new entries
-    /// for the corpus, each with its seed.
-    fn store_examples<'a>(
-        &self,
-        kinds: impl Iterator<Item = (KindCandidates<'a>, Option<ShrunkKind>)>,
-        failed_cases: &mut [&mut FinishedCase],
-        is_canceled: &IsCanceled<'_>,
-    ) -> Vec<(u64, RegressionTest)> {
-        let mut entries = Vec::new();
-        for (KindCandidates { group, members }, result) in kinds {
-            let needs_entry = self.keeps_plans && !self.is_found_by_corpus(group, failed_cases);
-            // If no candidate was shrunk, the first and best one is the example.
-            let example = members[result.as_ref().map_or(0, |it| it.candidate_index)];
-            let case = &mut *failed_cases[example.failure_index];
-
-            self.add_story_and_plan(case, &group.kind, example.kind_index, result.as_ref(), is_canceled);
-            if needs_entry {
-                entries.push((case.outcome.seed, corpus_entry(&case.outcome, example.kind_index, result.as_ref())));
+        let mut corpus_entries = Vec::new();
+        for (candidates, shrunk_kind) in new_kinds.iter().zip(shrunk_kinds) {
+            let example = candidates.pick_example(shrunk_kind);
+            let case = &mut cases[example.index.case];
+            self.add_story(case, &example, is_canceled);
+            self.add_shrunk_test(case, &example);
+            if candidates.needs_corpus_entry {
+                corpus_entries.push((case.outcome.seed, example.corpus_entry(&case.outcome)));
             }
         }
-        entries
+        corpus_entries
+    }
+
+    /// Returns the candidates for each new kind of failure that the report prints in full.
+    fn candidates_of_new_kinds(&self, cases: &[FinishedCase]) -> Vec<KindCandidates> {
+        let failures =
+            cases.iter().enumerate().filter_map(|(index, case)| Some((index, case.outcome.failure.as_ref()?)));
+        let groups = groups::by_kind(failures, &self.known);
+        groups::detailed(&groups)
+            .filter(|group| group.standing == Standing::New)
+            .map(|group| KindCandidates {
+                kind: group.kind.clone(),
+                findings: best_findings(group, cases),
+                needs_corpus_entry: self.keeps_plans && !self.is_found_by_corpus(group, cases),
+            })
+            .collect()
     }
 
     /// Returns whether a test of the corpus has already failed with the group's kind.
-    fn is_found_by_corpus(&self, group: &KindGroup<'_>, failed_cases: &[&mut FinishedCase]) -> bool {
+    fn is_found_by_corpus(&self, group: &KindGroup<'_>, cases: &[FinishedCase]) -> bool {
         let corpus: Vec<_> = self.corpus_cases().collect();
-        group.members.iter().any(|member| corpus.contains(&failed_cases[member.failure_index].source))
+        group.members.iter().any(|member| corpus.contains(&cases[member.index.case].source))
     }
 
     /// Shrinks the kinds in parallel. Returns one result for each kind, which is `None` if it was not shrunk.
     fn shrink_kinds(
         &self,
-        kinds: &[KindCandidates<'_>],
-        failed_cases: &[&mut FinishedCase],
+        kinds: &[KindCandidates],
+        cases: &[FinishedCase],
         on_event: &(dyn Fn(SwarmEvent<'_>) + Sync),
         stops_shrinking: &IsCanceled<'_>,
     ) -> Vec<Option<ShrunkKind>> {
@@ -100,7 +148,7 @@ impl Swarm {
         // `parallel_map` drops all results after the first `None`, so a failed search must be wrapped in `Some`.
         let mut results = parallel_map(self.jobs, kinds.iter(), stops_shrinking, |candidates| {
             on_event(SwarmEvent::Shrinking);
-            Some(self.shrink_candidates(candidates, failed_cases, stops_shrinking))
+            Some(self.shrink_candidates(candidates, cases, stops_shrinking))
         });
         // Fill in the kinds whose search never started.
         results.resize_with(kinds.len(), || None);
@@ -110,46 +158,35 @@ impl Swarm {
     /// Searches for a minimal plan of one kind, with the search that fits the swarm's clock.
     fn shrink_candidates(
         &self,
-        KindCandidates { group, members }: &KindCandidates<'_>,
-        failed_cases: &[&mut FinishedCase],
+        KindCandidates { kind, findings, .. }: &KindCandidates,
+        cases: &[FinishedCase],
         stops_shrinking: &IsCanceled<'_>,
     ) -> Option<ShrunkKind> {
         if self.is_real {
-            let starts = members.iter().map(|member| {
-                let outcome = &failed_cases[member.failure_index].outcome;
-                outcome.shrink_starts.get(member.kind_index).cloned().flatten()
-            });
-            return shrink_in_real_time(starts, &group.kind, stops_shrinking);
+            let starts = findings.iter().map(|index| cases[index.case].outcome.kinds[index.kind].shrink_start.clone());
+            return shrink_in_real_time(starts, kind, stops_shrinking);
         }
 
         let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
-        let tests = members.iter().map(|member| self.deciding_run(failed_cases[member.failure_index]));
-        shrink_kind(tests, &group.kind, min_nodes, stops_shrinking)
+        let tests = findings.iter().map(|index| self.deciding_run(&cases[index.case]));
+        shrink_kind(tests, kind, min_nodes, stops_shrinking)
     }
 
-    /// Adds two things to a failed `case`: the story of its failure, which is a timeline of the events that led to it,
-    /// and the shrunk test in `result`, if any. `kind_index` is the position of `kind` among the case's kinds of
-    /// failure.
-    fn add_story_and_plan(
-        &self,
-        case: &mut FinishedCase,
-        kind: &FailureKind,
-        kind_index: usize,
-        result: Option<&ShrunkKind>,
-        is_canceled: &IsCanceled<'_>,
-    ) {
+    /// Adds the story of the example's failure to its `case`. A story is a timeline of the events that led to it.
+    fn add_story(&self, case: &mut FinishedCase, example: &KindExample<'_>, is_canceled: &IsCanceled<'_>) {
         // The report shows the shrunk test if there is one, so the story must describe that test.
         let (whole_test, _) = self.deciding_run(case);
-        let shown_test = result.map_or(&whole_test, |it| &it.shrunk.minimal.config);
-        let failed = case.outcome.failure.as_mut().expect("the test has failed");
-        if let Some(finding) = failed.kinds.get_mut(kind_index) {
-            finding.story = story(shown_test, kind, is_canceled);
+        let shown_test = example.shrunk_kind.as_ref().map_or(&whole_test, |it| &it.shrunk.minimal.config);
+        if let Some(finding) = case.outcome.failure_mut().kinds.get_mut(example.index.kind) {
+            finding.story = rerun_for_story(shown_test, example.kind, is_canceled).unwrap_or_default();
         }
+    }
 
-        if let Some(ShrunkKind { shrunk, regression, .. }) = result
-            && let Some(shrunk_case) = ShrunkCase::of(kind, shrunk, regression, &self.replay, &self.known)
-        {
-            failed.add_shrunk(shrunk_case);
+    /// Adds the example's shrunk test to its `case`, if there is one that still fails.
+    fn add_shrunk_test(&self, case: &mut FinishedCase, example: &KindExample<'_>) {
+        let Some(ShrunkKind { shrunk, regression, .. }) = &example.shrunk_kind else { return };
+        if let Some(shrunk_case) = ShrunkCase::of(example.kind, shrunk, regression, &self.replay, &self.known) {
+            case.outcome.failure_mut().add_shrunk(shrunk_case);
         }
     }
 }

@@ -77,9 +77,17 @@ impl WarningCount {
         Some(Self { tests: 1, first: (seed, remark.to_string()) })
     }
 
-    fn merged(self, other: Self) -> Self {
-        Self { tests: self.tests + other.tests, first: self.first.min(other.first) }
+    /// Returns the sum of this count and the `total` so far, if there is one.
+    fn added_to(self, total: Option<Self>) -> Self {
+        let Some(total) = total else { return self };
+        Self { tests: total.tests + self.tests, first: total.first.min(self.first) }
     }
+}
+
+/// Returns whether the majority of the nodes stopped serving while a minority was cut off.
+fn has_majority_stalled(judgement: &Judgement) -> bool {
+    let Some(extended) = judgement.results().and_then(|results| results.extended.as_ref()) else { return false };
+    extended.remarks.iter().any(|remark| matches!(remark, Remark::MajorityStalled(_)))
 }
 
 impl Exposure {
@@ -90,19 +98,16 @@ impl Exposure {
         let is_complete_fault_test = !config.nemesis.is_empty() && judgement.assessment().is_some() && ran_to_end;
         let is_exposed = is_complete_fault_test && had_fault_while_serving(outcome, config);
 
-        let mut majority_stalls = BTreeSet::new();
-        if let Some(extended) = judgement.results().and_then(|results| results.extended.as_ref())
-            && extended.remarks.iter().any(|remark| matches!(remark, Remark::MajorityStalled(_)))
-        {
-            majority_stalls.insert(config.seed);
-        }
-
         Self {
             with_faults: usize::from(is_complete_fault_test),
             exposed: usize::from(is_exposed),
             effective: outcome.extended.effective_faults.iter().map(|fault| fault.name.to_owned()).collect(),
             majority_trials: usize::from(outcome.extended.majority.is_some()),
-            majority_stalls,
+            majority_stalls: if has_majority_stalled(judgement) {
+                BTreeSet::from([config.seed])
+            } else {
+                BTreeSet::new()
+            },
             is_real_time: !config.virtual_time,
             warnings: WarningCount::by_check(config.seed, judgement),
             stack_traces: WarningCount::of_stack_trace(config.seed, outcome),
@@ -122,16 +127,13 @@ impl Exposure {
 
         self.warned.extend(other.warned);
         for (check, theirs) in other.warnings {
-            let sum = match self.warnings.remove(&check) {
-                Some(ours) => ours.merged(theirs),
-                None => theirs,
-            };
-            self.warnings.insert(check, sum);
+            let ours = self.warnings.remove(&check);
+            self.warnings.insert(check, theirs.added_to(ours));
         }
-        self.stack_traces = match (self.stack_traces.take(), other.stack_traces) {
-            (Some(ours), Some(theirs)) => Some(ours.merged(theirs)),
-            (ours, theirs) => ours.or(theirs),
-        };
+        if let Some(theirs) = other.stack_traces {
+            let ours = self.stack_traces.take();
+            self.stack_traces = Some(theirs.added_to(ours));
+        }
 
         self.takeovers.merge(other.takeovers);
         self.named.extend(other.named);
@@ -141,7 +143,7 @@ impl Exposure {
     }
 
     /// Describes why the swarm has shown nothing about its faults, if that is so.
-    pub(super) fn missing(&self) -> Option<String> {
+    pub(super) fn why_insufficient(&self) -> Option<String> {
         let Self { with_faults, exposed, .. } = *self;
         if exposed * MAX_TESTS_PER_EXPOSED >= with_faults {
             return None;

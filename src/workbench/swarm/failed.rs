@@ -149,13 +149,9 @@ impl FailedCase {
         self.shrunk.iter().chain(&self.also_shrunk)
     }
 
-    /// Returns the smaller test that has `kind`. A report from an earlier release has at most the test's signature.
+    /// Returns the smaller test that has `kind`.
     pub(super) fn shrunk_to(&self, kind: &FailureKind) -> Option<&ShrunkCase> {
-        self.all_shrunk().find(|shrunk| match (&shrunk.kind, &shrunk.signature) {
-            (Some(preserved_kind), _) => preserved_kind == kind,
-            (None, Some(signature)) => signature.stored_kinds().contains(kind),
-            (None, None) => true,
-        })
+        self.all_shrunk().find(|shrunk| shrunk.preserves(kind))
     }
 }
 

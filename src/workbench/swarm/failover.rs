@@ -76,20 +76,29 @@ impl Swarm {
 
     /// Returns whether the swarm's tests would be scaled to a failover, and `test` is able to measure one.
     fn should_measure_failover(&self, test: &TestConfig) -> bool {
-        let scales_tests = !self.is_real && self.challenge.is_none() && self.generator != SwarmGenerator::Classic;
-        let has_faults = self.seeds.count > 0 && self.faults.as_ref().is_none_or(|faults| !faults.is_empty());
+        // Only the aimed generator scales its tests, and a challenge takes its place.
+        let generates_aimed_tests =
+            self.generator == SwarmGenerator::Aimed && self.challenge.is_none() && self.seeds.count > 0;
+        let are_faults_disabled = self.faults.as_ref().is_some_and(Vec::is_empty);
+        if self.is_real || !generates_aimed_tests || are_faults_disabled {
+            return false;
+        }
+
         let may_fail_over = self.workload.descriptor().data.may_have_leader() && test.nodes.len() > 1;
-        scales_tests && has_faults && may_fail_over && test.problems().is_empty()
+        may_fail_over && test.problems().is_empty()
     }
 
     /// Returns a test of the swarm's programs with a steady load and no fault.
     fn failover_test(&self) -> TestConfig {
+        // A generated test has the user's options applied, so it supplies the programs and the way to start them.
         let generated = self.config_by(SwarmGenerator::Classic, SEED);
         let nodes = self.nodes.as_ref().map_or(NODES, |range| NODES.clamp(*range.start(), *range.end()));
+        let clients_per_node = if generated.client.is_some() { 1 } else { CLIENTS_PER_NODE };
+
         let config = TestConfig {
             workload: self.workload,
             nodes: TestConfig::numbered_nodes(nodes),
-            concurrency: if generated.client.is_some() { nodes } else { nodes * CLIENTS_PER_NODE },
+            concurrency: nodes * clients_per_node,
             subject: generated.subject,
             arguments: generated.arguments,
             client: generated.client,
@@ -151,8 +160,26 @@ struct FailoverTrial<'a> {
     outage: Option<Duration>,
 }
 
+impl FailoverTrial<'_> {
+    /// Counts a successful write. The first one that was invoked after the pause ends the outage.
+    fn record_write(&mut self, client: u64, completed_at: Duration) {
+        self.writes += 1;
+        let Some(paused_at) = self.paused_at else { return };
+        if self.outage.is_none() && self.clients_since_pause.contains(&client) {
+            self.outage = Some(completed_at.saturating_sub(paused_at));
+        }
+    }
+
+    /// Returns the step of a scenario that pauses the victim at this time.
+    fn pause_step(&self, at: Duration) -> ScenarioStep {
+        let nodes = &self.config.nodes;
+        let pause = ScenarioAction::parse(&format!("pause {}", self.victim), nodes).expect("the victim is a node");
+        ScenarioStep::of(at, pause, nodes)
+    }
+}
+
 impl Watch for FailoverTrial<'_> {
-    /// Counts the successful writes, and records the length of the outage once a write ends it.
+    /// Records the invocations after the pause, and the successful writes.
     fn on_op(&mut self, op: &Op) {
         let Process::Client(client) = op.process else { return };
         if op.kind == OpKind::Invoke && self.paused_at.is_some() {
@@ -160,17 +187,8 @@ impl Watch for FailoverTrial<'_> {
         }
 
         // Only a write shows that the cluster serves, because a follower may answer reads without a leader.
-        if op.kind != OpKind::Ok || !is_write(op) {
-            return;
-        }
-        self.writes += 1;
-
-        // The first write that was both invoked and completed after the pause ends the outage.
-        if let Some(pause) = self.paused_at
-            && self.clients_since_pause.contains(&client)
-        {
-            let now = Duration::from_nanos(op.time.unsigned_abs());
-            self.outage.get_or_insert(now.saturating_sub(pause));
+        if op.kind == OpKind::Ok && is_write(op) {
+            self.record_write(client, Duration::from_nanos(op.time.unsigned_abs()));
         }
     }
 
@@ -190,8 +208,7 @@ impl Watch for FailoverTrial<'_> {
         }
 
         self.paused_at = Some(at);
-        let pause = ScenarioAction::parse(&format!("pause {}", self.victim), &self.config.nodes);
-        Resume::Do(ScenarioStep::of(at, pause.expect("the victim is a node"), &self.config.nodes))
+        Resume::Do(self.pause_step(at))
     }
 
     fn is_interrupted(&self) -> bool {

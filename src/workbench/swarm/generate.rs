@@ -85,35 +85,30 @@ impl Swarm {
             self.scale_to_failover(&mut config);
         }
         if self.is_real {
-            config.nemesis.retain(|fault| !fault.is_virtual());
-            config = TestConfig { processors: 1, ..config.in_real_time() };
+            config = fit_to_real_time(config);
         }
 
         self.apply_overrides(&mut config);
-        TestConfig { limits: self.challenge.and_then(|it| it.limits_for(&config)), ..config }
+        config.limits = self.challenge.and_then(|challenge| challenge.limits_for(&config));
+        config
     }
 
     /// Draws the cluster, the load, the network and the standard faults.
     ///
     /// Adding, removing or reordering a draw changes the test that a stored seed generates.
     fn draw_base_test(&self, seed: u64, rng: &mut ChaCha8Rng) -> TestConfig {
-        let SwarmRules { max_nodes, large_clusters, threads, faults, duplication: allows_duplication, model, .. } =
-            self.rules();
-        let drew_large = rng.random_ratio(1, LARGE_ONE_IN);
-        let drawn_size =
-            if drew_large && large_clusters { LARGE_CLUSTER } else { rng.random_range(MIN_NODES..=max_nodes) };
-        let nodes = self.cluster_size(drawn_size);
-
+        let rules = self.rules();
+        let nodes = self.draw_cluster_size(&rules, rng);
         let mean_ms = one_of(&LATENCIES_MS, rng);
         let shape = one_of(&SHAPES, rng);
         let rate = one_of(&RATES, rng);
         let time_limit = self.main_phase(rng.random_range(SECONDS));
         let delivery = one_of(&DELIVERIES, rng);
-        let loss = probability(rng);
-        let duplication = if allows_duplication { probability(rng) } else { 0.0 };
+        let loss = draw_probability(rng);
+        let duplication = if rules.duplication { draw_probability(rng) } else { 0.0 };
 
-        let allowed_faults = self.faults.as_deref().unwrap_or(faults);
-        let nemesis = draw_half(faults.iter().copied(), allowed_faults, rng);
+        let allowed_faults = self.faults.as_deref().unwrap_or(rules.faults);
+        let nemesis = draw_half(rules.faults.iter().copied(), allowed_faults, rng);
         let nemesis_interval = Duration::from_millis(INTERVAL_STEP_MS * rng.random_range(INTERVAL_STEPS));
 
         let default = TestConfig::default();
@@ -123,7 +118,7 @@ impl Swarm {
             arguments: self.arguments.clone(),
             client: self.overrides.test.client.clone(),
             nodes: TestConfig::numbered_nodes(nodes),
-            concurrency: threads * nodes,
+            concurrency: rules.threads * nodes,
             latency: Latency { mean_ms, shape },
             rate,
             time_limit,
@@ -132,7 +127,7 @@ impl Swarm {
             duplication,
             nemesis,
             nemesis_interval,
-            consistency_models: model.map_or(default.consistency_models, |model| vec![model.to_owned()]),
+            consistency_models: rules.model.map_or(default.consistency_models, |model| vec![model.to_owned()]),
             durable: self.durable,
             virtual_time: true,
             rules: RULES,
@@ -152,48 +147,63 @@ impl Swarm {
             .swarm_rules()
     }
 
-    /// Maps a random cluster size into the range that `--node-count` allows.
-    fn cluster_size(&self, drawn: usize) -> usize {
+    /// Draws the number of nodes. A workload without large clusters still consumes the draw for one.
+    fn draw_cluster_size(&self, rules: &SwarmRules, rng: &mut ChaCha8Rng) -> usize {
+        let drew_large = rng.random_ratio(1, LARGE_ONE_IN);
+        let is_large = drew_large && rules.large_clusters;
+        let drawn = if is_large { LARGE_CLUSTER } else { rng.random_range(MIN_NODES..=rules.max_nodes) };
+        self.allowed_cluster_size(drawn)
+    }
+
+    /// Adapts a random cluster size to the user's options. The range of `--node-count` takes precedence over the
+    /// minimum for a majority: the size then only selects one of the range's values.
+    fn allowed_cluster_size(&self, drawn: usize) -> usize {
         let size = if self.overrides.test.needs_majority { drawn.max(MIN_NODES_FOR_MAJORITY) } else { drawn };
-        let Some(allowed) = &self.nodes else { return size };
-        let choices = allowed.clone().count();
-        allowed.start() + size % choices
+        let Some(range) = &self.nodes else { return size };
+        let offset = size % range.clone().count();
+        range.start() + offset
     }
 
-    /// Returns the length of a main phase that goes on for `seconds` after the warm-up and the scenario, rounded up.
+    /// Returns the length of a main phase that goes on for `seconds` after the warm-up and the scenario.
     fn main_phase(&self, seconds: u64) -> Duration {
-        let TestConfig { warm_up, scenario, .. } = &self.overrides.test;
-        let start = scenario.steps().last().map_or(*warm_up, |step| step.at.max(*warm_up));
-        let rounded_up_start = start.as_secs().saturating_add(u64::from(start.subsec_nanos() > 0));
-        Duration::from_secs(rounded_up_start.saturating_add(seconds))
+        Duration::from_secs(self.lead_in().as_secs().saturating_add(seconds))
     }
 
-    /// Returns the part of the main phase that the warm-up and the scenario take up.
+    /// Returns the part of the main phase that the warm-up and the scenario take up, rounded up to whole seconds.
     fn lead_in(&self) -> Duration {
-        self.main_phase(0)
+        let TestConfig { warm_up, scenario, .. } = &self.overrides.test;
+        let scenario_end = scenario.steps().last().map_or(Duration::ZERO, |step| step.at);
+        let exact = scenario_end.max(*warm_up);
+        let has_fraction = exact.subsec_nanos() > 0;
+        Duration::from_secs(exact.as_secs().saturating_add(u64::from(has_fraction)))
     }
 
     /// Applies the user's options, and adapts the random values that would conflict with them.
     fn apply_overrides(&self, config: &mut TestConfig) {
+        // The kind of client may need more threads than were drawn.
         config.concurrency = config.default_concurrency(config.concurrency);
         self.overrides.apply(config);
 
-        // Only a constant latency can have a mean of zero. If the user has set both, `problems` reports the conflict.
-        if config.latency.mean_ms == 0 && config.latency.shape != Shape::Constant {
-            if !self.overrides.has("latency-dist") {
-                config.latency.shape = Shape::Constant;
-            } else if !self.overrides.has("latency") {
-                config.latency.mean_ms = 1;
-            }
-        }
-
+        self.resolve_latency_conflict(&mut config.latency);
         // An ordered link gets duplicated or late messages only if the user asks for them.
         if config.delivery == DeliveryMode::Ordered {
             config.duplication = self.overrides.test.duplication;
             config.late = self.overrides.test.late;
         }
-
         reset_unused_fault_options(config);
+    }
+
+    /// Repairs a random latency with a mean of zero, which only a constant latency can have. Changes the shape or the
+    /// mean, whichever the user has not set. If the user has set both, `problems` reports the conflict.
+    fn resolve_latency_conflict(&self, latency: &mut Latency) {
+        if latency.mean_ms > 0 || latency.shape == Shape::Constant {
+            return;
+        }
+        if !self.overrides.has("latency-dist") {
+            latency.shape = Shape::Constant;
+        } else if !self.overrides.has("latency") {
+            latency.mean_ms = 1;
+        }
     }
 
     /// Returns the reasons why some seed would generate an invalid test. It validates the longest and busiest test of
@@ -206,12 +216,8 @@ impl Swarm {
         }
 
         for size in sizes {
-            let config = self.busiest_test(self.cluster_size(size));
-            let mut problems = config.problems();
-            // The workload is asked only about a configuration that is otherwise valid.
-            if problems.is_empty() {
-                problems = config.workload_problems();
-            }
+            let config = self.busiest_test(self.allowed_cluster_size(size));
+            let problems = problems_of_test(&config);
             if !problems.is_empty() {
                 return problems;
             }
@@ -238,6 +244,18 @@ impl Swarm {
         self.apply_overrides(&mut config);
         config
     }
+}
+
+/// Moves a test to real time, without the faults and the simulated CPUs that only virtual time offers.
+fn fit_to_real_time(mut config: TestConfig) -> TestConfig {
+    config.nemesis.retain(|fault| !fault.is_virtual());
+    TestConfig { processors: 1, ..config.in_real_time() }
+}
+
+/// Returns the problems of one test. The workload is asked only about a test that is otherwise valid.
+fn problems_of_test(config: &TestConfig) -> Vec<ConfigProblem> {
+    let problems = config.problems();
+    if problems.is_empty() { config.workload_problems() } else { problems }
 }
 
 /// Resets the options of faults that the test does not have.
@@ -279,7 +297,7 @@ fn one_of<T: Copy>(choices: &[T], rng: &mut ChaCha8Rng) -> T {
 }
 
 /// Returns zero half of the time, and otherwise a probability from 1% to 20%.
-fn probability(rng: &mut ChaCha8Rng) -> f64 {
+fn draw_probability(rng: &mut ChaCha8Rng) -> f64 {
     if rng.random() { f64::from(rng.random_range(1..=20_u32)) / 100.0 } else { 0.0 }
 }
 

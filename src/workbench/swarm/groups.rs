@@ -14,7 +14,6 @@ use super::rows::{markdown_command, markdown_lines, markdown_paragraph, write_co
 use super::shrunk::{ShrunkCase, extra_fault_clause};
 use crate::report::junit::{self, CaseResult, FailureDetails};
 use crate::report::markdown;
-use crate::report::regression::RegressionOffer;
 
 /// The maximum number of kinds that are shrunk, added to a corpus and printed in full.
 pub(super) const MAX_DETAILED: usize = 10;
@@ -44,13 +43,19 @@ pub(super) struct KindGroup<'a> {
     pub(super) members: Vec<GroupMember<'a>>,
 }
 
+/// The position of one finding among a swarm's tests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct FindingIndex {
+    /// The index of the test.
+    pub(super) case: usize,
+    /// The index among the kinds of that test.
+    pub(super) kind: usize,
+}
+
 /// A test in a group.
 #[derive(Debug)]
 pub(super) struct GroupMember<'a> {
-    /// The index among the swarm's failures.
-    pub(super) failure_index: usize,
-    /// The index of the group's kind among the kinds of this test.
-    pub(super) kind_index: usize,
+    pub(super) index: FindingIndex,
     failed: &'a FailedCase,
     description: String,
     aliases: Aliases,
@@ -78,31 +83,39 @@ pub(super) struct MemberClass {
 impl GroupMember<'_> {
     pub(super) fn rank(&self) -> MemberRank {
         let extra_faults = self.failed.extra_faults.as_ref().map(Vec::len);
-        let class = MemberClass { is_known: self.is_known, kind_index: self.kind_index, extra_faults };
+        let class = MemberClass { is_known: self.is_known, kind_index: self.index.kind, extra_faults };
         MemberRank { class, operations: self.failed.operations }
     }
 }
 
-/// Groups failures, in the order in which a report lists them. A test is in the group of each of its kinds.
-pub(super) fn by_kind<'a>(failures: &'a [FailedCase], known: &KnownKinds) -> Vec<KindGroup<'a>> {
+/// Groups failed tests, each given with its index, in the order in which a report lists the groups.
+pub(super) fn by_kind<'a>(
+    failures: impl Iterator<Item = (usize, &'a FailedCase)>,
+    known: &KnownKinds,
+) -> Vec<KindGroup<'a>> {
+    let mut groups = collect_groups(failures, known);
+    // The next two steps need the most common kinds first. The first occurrence breaks ties.
+    groups.sort_by_key(|group| (Reverse(group.members.len()), group.members.first().map(|it| it.index)));
+    mark_accompanying(&mut groups);
+    interleave_checks(groups)
+}
+
+/// Puts each failed test into the group of each of its kinds.
+fn collect_groups<'a>(
+    failures: impl Iterator<Item = (usize, &'a FailedCase)>,
+    known: &KnownKinds,
+) -> Vec<KindGroup<'a>> {
     let mut members_by_kind = BTreeMap::<_, Vec<_>>::new();
-    for (failure_index, failed) in failures.iter().enumerate() {
+    for (case_index, failed) in failures {
         for (kind_index, finding) in failed.findings().into_iter().enumerate() {
+            let index = FindingIndex { case: case_index, kind: kind_index };
             let is_known = finding.is_known(known);
             let KindFinding { kind, aliases, failure: description, .. } = finding;
-            let member = GroupMember { failure_index, kind_index, failed, description, aliases, is_known };
+            let member = GroupMember { index, failed, description, aliases, is_known };
             members_by_kind.entry(kind).or_default().push(member);
         }
     }
-
-    let mut groups: Vec<_> = members_by_kind.into_iter().map(|(kind, members)| KindGroup::new(kind, members)).collect();
-    // The next two steps need the most common kinds first. The first occurrence breaks ties.
-    groups.sort_by_key(|group| {
-        let first = &group.members[0];
-        (Reverse(group.members.len()), first.failure_index, first.kind_index)
-    });
-    mark_accompanying(&mut groups);
-    interleave_checks(groups)
+    members_by_kind.into_iter().map(|(kind, members)| KindGroup::new(kind, members)).collect()
 }
 
 /// Marks the anomalies that never occur on their own. A group of new history anomalies becomes `Accompanying` if each
@@ -110,10 +123,10 @@ pub(super) fn by_kind<'a>(failures: &'a [FailedCase], known: &KnownKinds) -> Vec
 fn mark_accompanying(groups: &mut [KindGroup<'_>]) {
     let mut covered_tests = BTreeSet::new();
     for group in groups.iter_mut().filter(|group| group.standing == Standing::New && group.kind.is_of_history()) {
-        if group.members.iter().all(|it| covered_tests.contains(&it.failure_index)) {
+        if group.members.iter().all(|it| covered_tests.contains(&it.index.case)) {
             group.standing = Standing::Accompanying;
         }
-        covered_tests.extend(group.members.iter().map(|it| it.failure_index));
+        covered_tests.extend(group.members.iter().map(|it| it.index.case));
     }
 }
 
@@ -152,19 +165,25 @@ impl<'a> KindGroup<'a> {
     /// Returns the group's first line, which describes the example's failure. If the example has faults beyond those of
     /// the challenges, the line starts with a remark such as `(needs loss, which no challenge uses)`.
     fn headline(&self) -> String {
-        let (member, shrunk) = self.example();
-        let Some(shrunk) = shrunk else { return member.failed.headline(&member.description) };
+        let (GroupMember { failed, description, .. }, shrunk) = self.example();
+        let Some(shrunk) = shrunk else { return failed.headline(description) };
+        match self.remark_on_extra_faults(shrunk) {
+            Some(remark) => format!("({remark}) {description}"),
+            None => description.clone(),
+        }
+    }
 
+    /// Names the faults of a shrunk test that no challenge uses, if it has any.
+    fn remark_on_extra_faults(&self, shrunk: &ShrunkCase) -> Option<String> {
         // If the search stopped early, it has not shown that the faults are needed.
         let verb = if shrunk.untried_faults.is_empty() { "needs" } else { "may need" };
-        let needed = shrunk.extra_fault_names();
-        let description = &member.description;
-        let Some(clause) = extra_fault_clause(verb, &needed) else { return description.clone() };
+        let faults = shrunk.extra_fault_names();
+        let clause = extra_fault_clause(verb, &faults)?;
 
         // Name a seed that fails without those faults, because it may show another bug of the same kind.
-        match self.seed_without(&needed) {
-            Some(seed) => format!("({clause}; seed {seed} fails without {}) {description}", needed.join(" or ")),
-            None => format!("({clause}) {description}"),
+        match self.seed_without(&faults) {
+            Some(seed) => Some(format!("{clause}; seed {seed} fails without {}", faults.join(" or "))),
+            None => Some(clause),
         }
     }
 
@@ -172,9 +191,10 @@ impl<'a> KindGroup<'a> {
     fn describe_shrinking(&self, member: &GroupMember<'_>, shrunk: &ShrunkCase) -> String {
         let runs = counted(shrunk.tries, "run");
         let failure = if shrunk.failure == member.description { "the same failure" } else { &shrunk.failure };
-        let starts_with_other_kind =
-            member.failed.kinds.len() > 1 && shrunk.first_kinds().iter().any(|kind| *kind != self.kind);
-        if starts_with_other_kind {
+
+        let has_several_kinds = member.failed.kinds.len() > 1;
+        let starts_with_other_kind = shrunk.kinds_of_first_failure().iter().any(|kind| *kind != self.kind);
+        if has_several_kinds && starts_with_other_kind {
             format!("after {runs}, to a test with several kinds, which starts with: {failure}")
         } else {
             format!("after {runs}: {failure}")
@@ -206,13 +226,11 @@ impl<'a> KindGroup<'a> {
         }
 
         let counts = self.tests_by_message();
+        let messages_differ = counts.len() > 1;
+        // An alias names only some of the crashes, so the aliases are left out.
         let is_whole_kind_known = known.contains(&self.kind, &Aliases::default());
-        let needs_note = match counts.len() {
-            0 => false,
-            1 => is_whole_kind_known,
-            _ => true,
-        };
-        if !needs_note {
+        let hides_a_message = is_whole_kind_known && !counts.is_empty();
+        if !messages_differ && !hides_a_message {
             return None;
         }
 
@@ -252,7 +270,7 @@ impl<'a> KindGroup<'a> {
     /// Returns the kind, its standing and its first seeds, as in `workload:lost (known), seeds 3, 7`.
     pub(super) fn summary(&self) -> String {
         let noun = singular_or_plural(self.members.len(), "seed", "seeds");
-        format!("{}, {noun} {}", self.title(), self.seeds())
+        format!("{}, {noun} {}", self.title(), self.list_seeds())
     }
 
     fn title(&self) -> String {
@@ -264,14 +282,14 @@ impl<'a> KindGroup<'a> {
         format!("{}{remark}", self.kind)
     }
 
-    fn seeds(&self) -> String {
+    fn list_seeds(&self) -> String {
         let seeds: Vec<_> = self.members.iter().take(MAX_SEEDS).map(|it| it.failed.case.seed.to_string()).collect();
         seeds.join(", ") + if self.members.len() > MAX_SEEDS { ", …" } else { "" }
     }
 
     /// Formats the group's row in the Markdown table of kinds.
     pub(super) fn to_markdown_row(&self) -> String {
-        format!("| {} | {} | {} |\n", markdown::escape(&self.title()), self.members.len(), self.seeds())
+        format!("| {} | {} | {} |\n", markdown::escape(&self.title()), self.members.len(), self.list_seeds())
     }
 
     /// Formats the example with its finding, its plan and its commands.
@@ -285,17 +303,7 @@ impl<'a> KindGroup<'a> {
         text += &markdown_lines(&shrunk.finding);
         text += &markdown_lines(&shrunk.cause);
         text += &markdown_command(&shrunk.case.command);
-
-        if let Some(RegressionOffer { summary, command, .. }) = &shrunk.regression {
-            text += &markdown_paragraph(summary);
-            if let Some(command) = command {
-                text += &markdown_command(command);
-            }
-        }
-        for note in shrunk.notes() {
-            text += &markdown_paragraph(&note);
-        }
-        text
+        text + &shrunk.advice_to_markdown()
     }
 
     /// Returns a test case whose name is the kind, so that a CI system can follow it from run to run.
@@ -335,15 +343,6 @@ impl fmt::Display for KindGroup<'_> {
         write_paragraph(f, &shrunk.finding)?;
         write_paragraph(f, &shrunk.cause)?;
         write_paragraph(f, failed.story_of(&self.kind))?;
-        if let Some(RegressionOffer { summary, command, .. }) = &shrunk.regression {
-            write_row(f, "  regression", summary)?;
-            if let Some(command) = command {
-                write_command(f, command)?;
-            }
-        }
-        for note in shrunk.notes() {
-            write_row(f, "  note", note)?;
-        }
-        Ok(())
+        shrunk.write_advice(f)
     }
 }

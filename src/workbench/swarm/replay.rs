@@ -32,7 +32,10 @@ impl Replay {
     /// Returns the text of the test's steps, if its command reads them from the store.
     pub(super) fn shared_plan(&self, config: &TestConfig) -> Option<String> {
         let plan = config.scenario.to_toml();
-        let is_read_from_store = !plan.is_empty() && self.with_plan(&plan) == *self;
+        if plan.is_empty() {
+            return None;
+        }
+        let is_read_from_store = self.scenario == Some(shared_path(self.root(), PLAN, &plan));
         if is_read_from_store { Some(plan) } else { None }
     }
 

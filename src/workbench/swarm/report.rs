@@ -129,6 +129,7 @@ impl SwarmReport {
         let Seeds { first, count, shard, .. } = swarm.seeds;
         let corpus: Vec<_> = swarm.corpus_cases().collect();
         let generated: Vec<_> = cases.iter().filter(|case| !corpus.contains(&case.source)).collect();
+        let undecided_generated = generated.iter().filter_map(|case| case.outcome.undecided_case.clone());
         let outcomes = || cases.iter().map(|case| &case.outcome);
 
         let mut report = Self {
@@ -148,7 +149,7 @@ impl SwarmReport {
             operations: outcomes().map(|outcome| outcome.operations).sum(),
             succeeded: Some(outcomes().map(|outcome| outcome.succeeded).sum()),
             undecided: outcomes().filter(|outcome| outcome.undecided_case.is_some()).count(),
-            undecided_case: UndecidedCase::first(generated.iter().filter_map(|it| it.outcome.undecided_case.clone())),
+            undecided_case: UndecidedCase::pick_example(undecided_generated),
             undecided_corpus: undecided_corpus(swarm, cases),
             exposure: total_exposure(swarm, &generated),
             inexact: outcomes().filter(|outcome| outcome.is_inexact).count(),
@@ -221,6 +222,7 @@ impl SwarmReport {
     pub fn merge(&mut self, other: Self) -> Result<(), MergeError> {
         self.check_mergeable(&other)?;
 
+        self.add_counts(&other);
         if self.build.is_none() {
             self.build = other.build;
         }
@@ -228,21 +230,11 @@ impl SwarmReport {
         self.done_shards.extend(other.done_shards);
         self.interrupted_shards.extend(other.interrupted_shards);
 
-        self.tests += other.tests;
-        if let Some(theirs) = other.skipped_seeds {
-            self.skipped_seeds = Some(self.skipped_seeds.unwrap_or(0).saturating_add(theirs));
-        }
-        self.operations += other.operations;
-        // The sum is unknown if either report is from a release that did not count successes.
-        self.succeeded = self.succeeded.zip(other.succeeded).map(|(ours, theirs)| ours + theirs);
-
-        self.undecided += other.undecided;
         let undecided = [self.undecided_case.take(), other.undecided_case].into_iter().flatten();
-        self.undecided_case = UndecidedCase::first(undecided);
+        self.undecided_case = UndecidedCase::pick_example(undecided);
         self.undecided_corpus.extend(other.undecided_corpus);
 
         self.exposure.merge(other.exposure);
-        self.inexact += other.inexact;
         self.failures.extend(other.failures);
         self.known.0.extend(other.known.0);
         self.stalest.extend(other.stalest);
@@ -252,6 +244,19 @@ impl SwarmReport {
         }
         self.sort_and_trim();
         Ok(())
+    }
+
+    /// Adds the numbers of tests, seeds and operations of another shard.
+    fn add_counts(&mut self, other: &Self) {
+        self.tests += other.tests;
+        self.undecided += other.undecided;
+        self.inexact += other.inexact;
+        if let Some(theirs) = other.skipped_seeds {
+            self.skipped_seeds = Some(self.skipped_seeds.unwrap_or(0).saturating_add(theirs));
+        }
+        self.operations += other.operations;
+        // The sum is unknown if either report is from a release that did not count successes.
+        self.succeeded = self.succeeded.zip(other.succeeded).map(|(ours, theirs)| ours + theirs);
     }
 
     /// Checks that `other` reports on further shards of the same swarm and build.
@@ -286,10 +291,14 @@ impl SwarmReport {
         self.done_shards.iter().chain(&self.interrupted_shards).copied()
     }
 
-    /// Returns the shards that were interrupted or are missing.
+    /// Returns the shards that were interrupted or are missing. Only a merged report is expected to have all shards.
     fn incomplete_shards(&self) -> Vec<u64> {
-        let expected = if self.is_merged { (1..=self.shards).collect() } else { self.interrupted_shards.clone() };
-        expected.into_iter().filter(|shard| !self.done_shards.contains(shard)).collect()
+        let is_incomplete = |shard: &u64| !self.done_shards.contains(shard);
+        if self.is_merged {
+            (1..=self.shards).filter(is_incomplete).collect()
+        } else {
+            self.interrupted_shards.iter().copied().filter(is_incomplete).collect()
+        }
     }
 
     /// Returns the overall verdict, which is the worst result among the cases of the [suite](Self::to_suite).
@@ -329,18 +338,21 @@ impl SwarmReport {
         if self.undecided > 0 {
             add(format!("undecided seeds ({})", self.undecided), self.result_of_undecided_seeds());
         }
-        if let Some(missing) = self.incomplete() {
-            add("all seeds".to_owned(), CaseResult::Undecided(plain_details(format!("incomplete: {missing}"))));
+        if let Some(reason) = self.why_incomplete() {
+            add("all seeds".to_owned(), CaseResult::Undecided(plain_details(format!("incomplete: {reason}"))));
         }
-        if let Some(reason) = self.untested() {
+        if let Some(reason) = self.why_untested() {
             add("faults".to_owned(), CaseResult::Undecided(plain_details(reason)));
         }
+        add(format!("valid seeds ({})", self.valid_tests()), CaseResult::Passed);
+        cases
+    }
 
+    /// Returns the number of tests that are neither failed nor undecided.
+    fn valid_tests(&self) -> usize {
         // An unchecked failure is already among the undecided tests.
         let checked_failures = self.failures.iter().filter(|failed| !failed.is_unchecked).count();
-        let valid = self.tests.saturating_sub(checked_failures + self.undecided);
-        add(format!("valid seeds ({valid})"), CaseResult::Passed);
-        cases
+        self.tests.saturating_sub(checked_failures + self.undecided)
     }
 
     /// Returns the result of the `JUnit` case that stands for all seeds without a verdict. It is an error if those
@@ -361,12 +373,12 @@ impl SwarmReport {
     }
 
     fn groups(&self) -> Vec<KindGroup<'_>> {
-        groups::by_kind(&self.failures, &self.known)
+        groups::by_kind(self.failures.iter().enumerate(), &self.known)
     }
 
     /// Describes why a swarm without a new failure has shown nothing about its faults, if that is so.
-    fn untested(&self) -> Option<String> {
-        let reason = self.exposure.missing()?;
+    fn why_untested(&self) -> Option<String> {
+        let reason = self.exposure.why_insufficient()?;
         let has_new_failure = self.failures.iter().any(|failed| !failed.is_known(&self.known));
         if has_new_failure { None } else { Some(reason) }
     }
@@ -389,20 +401,25 @@ impl SwarmReport {
 
     /// Returns the reason why the swarm is incomplete: a shard was interrupted or is missing, or no test ran. Returns
     /// `None` if the swarm is complete.
-    fn incomplete(&self) -> Option<String> {
-        let missing_shards: Vec<_> = self.incomplete_shards().iter().map(u64::to_string).collect();
-        if missing_shards.is_empty() {
-            // Running no test is fine for a shard that was assigned no seeds. `skipped_seeds` is not counted for an
-            // unlimited range, but such a range always has seeds to run.
-            let had_seeds_to_run = self.skipped_seeds.is_some() || self.seeds >= UNLIMITED;
-            return if self.tests == 0 && had_seeds_to_run { Some("no test ran".to_owned()) } else { None };
-        }
-        if self.shards == 1 {
-            return Some("interrupted".to_owned());
+    fn why_incomplete(&self) -> Option<String> {
+        let incomplete_shards = self.incomplete_shards();
+        if !incomplete_shards.is_empty() {
+            return Some(self.describe_incomplete_shards(&incomplete_shards));
         }
 
-        let noun = singular_or_plural(missing_shards.len(), "shard", "shards");
-        Some(format!("{noun} {} of {} (interrupted or missing)", missing_shards.join(", "), self.shards))
+        // Running no test is fine for a shard that was assigned no seeds. An unlimited range always has seeds left.
+        let has_seeds_left = self.skipped_seeds.is_some() || self.seeds >= UNLIMITED;
+        if self.tests == 0 && has_seeds_left { Some("no test ran".to_owned()) } else { None }
+    }
+
+    /// Lists shards that did not finish. A swarm that is not split is only called interrupted.
+    fn describe_incomplete_shards(&self, incomplete: &[u64]) -> String {
+        if self.shards == 1 {
+            return "interrupted".to_owned();
+        }
+        let noun = singular_or_plural(incomplete.len(), "shard", "shards");
+        let numbers: Vec<_> = incomplete.iter().map(u64::to_string).collect();
+        format!("{noun} {} of {} (interrupted or missing)", numbers.join(", "), self.shards)
     }
 }
 
@@ -413,9 +430,10 @@ fn plain_details(message: String) -> FailureDetails {
 
 /// Returns how many of the shard's seeds in a limited range did not run, if any.
 fn skipped_seeds(seeds: &Seeds, cases: &[FinishedCase]) -> Option<u64> {
-    let in_range = cases.iter().filter(|case| matches!(case.source, CaseSource::Seed(seed) if seeds.is_in_range(seed)));
-    let skipped = seeds.share_of_range()? - in_range.count() as u64;
-    if skipped > 0 { Some(skipped) } else { None }
+    let assigned = seeds.share_of_range()?;
+    let is_in_range = |source| matches!(source, CaseSource::Seed(seed) if seeds.is_in_range(seed));
+    let finished = cases.iter().filter(|case| is_in_range(case.source)).count() as u64;
+    if finished < assigned { Some(assigned - finished) } else { None }
 }
 
 /// Returns the corpus tests that have no verdict. This includes the tests that never ran, unless the swarm has found a

@@ -22,7 +22,8 @@ pub(super) fn write_command(f: &mut fmt::Formatter<'_>, command: &str) -> fmt::R
     writeln!(f, "    {}", one_line(command))
 }
 
-/// Writes the lines of an explanation. The topic in its title becomes the label, and its steps line up with the text.
+/// Writes an explanation, which a report stores as plain lines: a heading of the form `topic: title`, and then its
+/// steps. The topic, if any, becomes the label, and the steps line up with the title.
 pub(super) fn write_paragraph(f: &mut fmt::Formatter<'_>, lines: &[String]) -> fmt::Result {
     let Some((heading, steps)) = lines.split_first() else { return Ok(()) };
     let (topic, title) = heading.split_once(": ").unwrap_or(("", heading));

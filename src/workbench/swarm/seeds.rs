@@ -43,11 +43,13 @@ impl Shard {
     /// # Errors
     /// Fails if no task index is set or the index is out of range.
     pub fn of_task(total: u64, variable: impl Fn(&str) -> Option<String>) -> Result<Self, ShardError> {
-        let number = |name| variable(name)?.trim().parse::<u64>().ok();
-        let kubernetes = number("JOB_COMPLETION_INDEX").map(|index| index.saturating_add(1));
-        let task = kubernetes.or_else(|| number("SLURM_ARRAY_TASK_ID"));
-        let task = task.ok_or(ShardError::NoTaskIndex)?;
-        format!("{task}/{total}").parse()
+        let read_index = |name| variable(name)?.trim().parse::<u64>().ok();
+        let number = match read_index("JOB_COMPLETION_INDEX") {
+            Some(index) => index.saturating_add(1),
+            None => read_index("SLURM_ARRAY_TASK_ID").ok_or(ShardError::NoTaskIndex)?,
+        };
+        // The parser checks the range, and quotes this text in its error.
+        format!("{number}/{total}").parse()
     }
 }
 

@@ -1,5 +1,7 @@
 //! The minimal plan of a failing seed, as a swarm's report has it.
 
+use std::fmt;
+
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::findings::{MAX_CAUSE_LINES, MAX_LINES};
 use gossip_gloomers_diagnosis::regression::Regression;
@@ -13,6 +15,7 @@ use gossip_gloomers_simulator::scenario::ScenarioAction;
 use serde::{Deserialize, Serialize};
 
 use super::replay::Replay;
+use super::rows::{markdown_command, markdown_paragraph, write_command, write_row};
 use super::seeds::SwarmCase;
 use crate::report::cause;
 use crate::report::challenges::Challenge;
@@ -31,7 +34,7 @@ pub struct ShrunkCase {
     /// The signature of the failure that the command reproduces. Absent in reports from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<Signature>,
-    /// The kinds of that failure. Absent in reports from earlier releases, so use [`Self::first_kinds`].
+    /// The kinds of that failure. Absent in reports from earlier releases, so use [`Self::kinds_of_first_failure`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kinds: Vec<FailureKind>,
     /// The number of runs used for shrinking.
@@ -96,17 +99,13 @@ impl ShrunkCase {
         let config = &minimal.config;
         let plan = config.scenario.to_toml();
 
-        let mut needed_faults = Vec::new();
-        let mut untried_faults = Vec::new();
         // Faults beyond those of the challenges matter only for nodes that speak the challenges' protocol.
-        if config.guarantees().speaks_maelstrom {
-            if early_stop.is_none() {
-                needed_faults = extra_faults(config);
-            } else {
-                // A search that stopped early has not shown that the failure needs these faults.
-                untried_faults = extra_faults(config).into_iter().map(|it| it.fault).collect();
-            }
-        }
+        let faults = if config.guarantees().speaks_maelstrom { extra_faults(config) } else { Vec::new() };
+        let (needed_faults, untried_faults) = match early_stop {
+            None => (faults, Vec::new()),
+            // A search that stopped early has not shown that the failure needs these faults.
+            Some(_) => (Vec::new(), faults.into_iter().map(|it| it.fault).collect()),
+        };
 
         Some(Self {
             case: SwarmCase::of(config, &replay.with_plan(&plan)),
@@ -126,7 +125,7 @@ impl ShrunkCase {
     }
 
     /// Returns the kinds of the failure that the shrunk test's report starts with.
-    pub(super) fn first_kinds(&self) -> Vec<FailureKind> {
+    pub(super) fn kinds_of_first_failure(&self) -> Vec<FailureKind> {
         match &self.signature {
             // A report from an earlier release has only the signature.
             Some(signature) if self.kinds.is_empty() => signature.stored_kinds(),
@@ -134,13 +133,51 @@ impl ShrunkCase {
         }
     }
 
+    /// Returns whether this test was shrunk for this `kind` of failure.
+    pub(super) fn preserves(&self, kind: &FailureKind) -> bool {
+        if let Some(preserved_kind) = &self.kind {
+            return preserved_kind == kind;
+        }
+        // A report from an earlier release has at most the signature. Without that, no kind can be ruled out.
+        self.signature.as_ref().is_none_or(|signature| signature.stored_kinds().contains(kind))
+    }
+
     /// Returns the names of the plan's faults that no challenge uses.
     pub(super) fn extra_fault_names(&self) -> Vec<String> {
         self.extra_faults.iter().map(|it| &it.fault).chain(&self.untried_faults).cloned().collect()
     }
 
+    /// Writes the rows that offer the regression test, and the notes.
+    pub(super) fn write_advice(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(RegressionOffer { summary, command, .. }) = &self.regression {
+            write_row(f, "  regression", summary)?;
+            if let Some(command) = command {
+                write_command(f, command)?;
+            }
+        }
+        for note in self.notes() {
+            write_row(f, "  note", note)?;
+        }
+        Ok(())
+    }
+
+    /// Formats the offer of the regression test, and the notes.
+    pub(super) fn advice_to_markdown(&self) -> String {
+        let mut text = String::new();
+        if let Some(RegressionOffer { summary, command, .. }) = &self.regression {
+            text += &markdown_paragraph(summary);
+            if let Some(command) = command {
+                text += &markdown_command(command);
+            }
+        }
+        for note in self.notes() {
+            text += &markdown_paragraph(&note);
+        }
+        text
+    }
+
     /// Returns the notes on how to stay within a challenge, or else on how to leave out each extra fault.
-    pub(super) fn notes(&self) -> Vec<String> {
+    fn notes(&self) -> Vec<String> {
         if !self.challenges.is_empty() {
             let ids = self.challenges.join(" or ");
             return vec![format!("To test only what a challenge asks, use --challenge {ids}.")];
@@ -170,24 +207,32 @@ pub(super) fn extra_fault_clause(verb: &str, faults: &[String]) -> Option<String
 
 /// Returns the faults of a test that go beyond the challenges, which use only partitions.
 pub(super) fn extra_faults(config: &TestConfig) -> Vec<ExtraFault> {
-    let mut faults = Vec::new();
-    for fault in Fault::ALL {
-        // A user who gives a program a disk means it to survive a kill.
-        let is_intended = fault == Fault::Kill && config.has_programs() && config.has_disks();
-        if !fault.cuts() && !is_intended && actions(config).any(|action| action.begins(fault)) {
-            faults.push(ExtraFault::of_nemesis(fault));
-        }
-    }
+    let nemesis_faults = Fault::ALL.into_iter().filter(|fault| has_extra_nemesis_fault(config, *fault));
+    nemesis_faults.map(ExtraFault::of_nemesis).chain(extra_message_faults(config)).collect()
+}
 
+/// Returns whether a step of the test begins this `fault`, and the nodes may not be meant to tolerate it.
+fn has_extra_nemesis_fault(config: &TestConfig, fault: Fault) -> bool {
+    // A user who gives a program a disk means it to survive a kill.
+    let is_intended = fault == Fault::Kill && config.has_programs() && config.has_disks();
+    !fault.cuts() && !is_intended && actions(config).any(|action| action.begins(fault))
+}
+
+/// Returns the test's faults of single messages that no partition can cause.
+fn extra_message_faults(config: &TestConfig) -> Vec<ExtraFault> {
+    let is_repeat = |fault| matches!(fault, MessageFault::Duplicated | MessageFault::RepeatedAfter(_));
+    let is_postponement = |fault| matches!(fault, MessageFault::Postponed(_));
+
+    let mut faults = Vec::new();
     // A step that drops a message between nodes does not count, because a partition could drop it too. No partition
     // separates a node from a service.
     if config.loss > 0.0 || drops_service_message(config) {
         faults.push(ExtraFault::of_option("loss"));
     }
-    if config.duplication > 0.0 || has_message_fault(config, "repeat") {
+    if config.duplication > 0.0 || message_faults(config).any(is_repeat) {
         faults.push(ExtraFault::of_option("duplication"));
     }
-    if config.late > 0.0 || has_message_fault(config, "postpone") {
+    if config.late > 0.0 || message_faults(config).any(is_postponement) {
         faults.push(ExtraFault::of_option("late"));
     }
     faults
@@ -197,10 +242,12 @@ fn actions(config: &TestConfig) -> impl Iterator<Item = &ScenarioAction> {
     config.scenario.steps().iter().map(|step| &step.action)
 }
 
-/// Returns whether a step of the test applies the fault with this name to a message.
-fn has_message_fault(config: &TestConfig, name: &str) -> bool {
-    actions(config)
-        .any(|it| matches!(it, ScenarioAction::Message { message_fault, .. } if message_fault.name() == name))
+/// Returns the faults that the test's steps apply to single messages.
+fn message_faults(config: &TestConfig) -> impl Iterator<Item = MessageFault> {
+    actions(config).filter_map(|action| {
+        let ScenarioAction::Message { message_fault, .. } = action else { return None };
+        Some(*message_fault)
+    })
 }
 
 /// Returns whether a step of the test drops a message from or to a service. Services are numbered after the nodes.

@@ -29,9 +29,6 @@ impl LeaderCounts {
         if config.nemesis.is_empty() || config.nodes.len() == 1 {
             return Self::default();
         }
-        let requests = &outcome.requests.requests[..outcome.requests.main_phase];
-        let writes = requests.iter().filter(|it| it.is_write && it.result == RequestResult::Success);
-        let servers: BTreeSet<_> = writes.filter_map(|it| it.node).collect();
 
         let ran_to_end = outcome.recording.main_phase_end.is_some();
         let if_conclusive = |leaders| match leaders {
@@ -40,8 +37,24 @@ impl LeaderCounts {
             1 if !ran_to_end => None,
             _ => Some(leaders),
         };
-        Self { by_roles: if_conclusive(outcome.recording.leaders), by_replies: if_conclusive(servers.len()) }
+        Self {
+            by_roles: if_conclusive(outcome.recording.leaders),
+            by_replies: if_conclusive(count_acknowledging_nodes(outcome)),
+        }
     }
+
+    /// Returns the number of leaders, if it is known. The replies show who led only if no other node serves.
+    fn best_count(self, failover: Failover) -> Option<usize> {
+        if failover.has_single_server { self.by_roles.or(self.by_replies) } else { self.by_roles }
+    }
+}
+
+/// Counts the nodes that acknowledged a write during the main phase.
+fn count_acknowledging_nodes(outcome: &Outcome) -> usize {
+    let requests = &outcome.requests.requests[..outcome.requests.main_phase];
+    let writes = requests.iter().filter(|it| it.is_write && it.result == RequestResult::Success);
+    let nodes: BTreeSet<_> = writes.filter_map(|it| it.node).collect();
+    nodes.len()
 }
 
 /// The measured failover of a swarm, and the takeovers in its tests.
@@ -57,7 +70,7 @@ pub struct Takeovers {
 }
 
 impl Takeovers {
-    /// Counts the tests whose leaders are known, and those among them in which the leader changed.
+    /// Records how the tests were scaled to the `failover`, and counts those with known leaders and with a takeover.
     pub(super) fn of(failover: Failover, tests: impl Iterator<Item = LeaderCounts>) -> Self {
         let mut takeovers = Self::default();
         if failover.scale() > 1 {
@@ -65,10 +78,7 @@ impl Takeovers {
             takeovers.scaled = Some((failover_ms, failover.scale()));
         }
 
-        for LeaderCounts { by_roles, by_replies } in tests {
-            // If the roles are unknown and only the leader serves, the replies show who led.
-            let known_leaders = if failover.has_single_server { by_roles.or(by_replies) } else { by_roles };
-            let Some(leaders) = known_leaders else { continue };
+        for leaders in tests.filter_map(|counts| counts.best_count(failover)) {
             takeovers.tests += 1;
             if leaders > 1 {
                 takeovers.taken_over += 1;

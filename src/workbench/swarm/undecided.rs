@@ -26,7 +26,7 @@ pub struct UndecidedCase {
 }
 
 impl UndecidedCase {
-    /// Describes a test that is undecided for this `reason`. The command is empty if it could not be run.
+    /// Describes a test that is undecided for this `reason`. The command is left out if it would be refused.
     pub(super) fn new(config: &TestConfig, replay: &Replay, reason: String) -> Self {
         let plan = replay.shared_plan(config);
         let mut case = SwarmCase::of(config, replay);
@@ -37,6 +37,11 @@ impl UndecidedCase {
         Self { case, reason, is_broken: false, plan }
     }
 
+    /// Returns the command, unless it was left out. The stored report has an empty string in that case.
+    fn command(&self) -> Option<&str> {
+        if self.case.command.is_empty() { None } else { Some(&self.case.command) }
+    }
+
     /// Describes a test if its verdict is unknown.
     pub(super) fn of(config: &TestConfig, replay: &Replay, verdict: &RunVerdict) -> Option<Self> {
         let RunVerdict::Undecided { reason, is_broken } = verdict else { return None };
@@ -44,20 +49,26 @@ impl UndecidedCase {
     }
 
     /// Picks the test that a report shows: the lowest seed, preferably one on which the program failed.
-    pub(super) fn first(cases: impl Iterator<Item = Self>) -> Option<Self> {
+    pub(super) fn pick_example(cases: impl Iterator<Item = Self>) -> Option<Self> {
         cases.min_by_key(|it| (!it.is_broken, it.case.seed))
     }
 
     /// Formats the seed, the reason and the command as Markdown.
     pub(super) fn to_markdown(&self) -> String {
         let paragraph = markdown_paragraph(&self.describe());
-        if self.case.command.is_empty() { paragraph } else { paragraph + &markdown_command(&self.case.command) }
+        match self.command() {
+            Some(command) => paragraph + &markdown_command(command),
+            None => paragraph,
+        }
     }
 
     /// Writes the rows of the printed report.
     pub(super) fn write(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write_row(f, &format!("  seed {}", self.case.seed), &self.reason)?;
-        if self.case.command.is_empty() { Ok(()) } else { write_command(f, &self.case.command) }
+        if let Some(command) = self.command() {
+            write_command(f, command)?;
+        }
+        Ok(())
     }
 
     /// Returns the reason and the command for `JUnit`.

@@ -31,35 +31,35 @@ impl Swarm {
         drawn: TestConfig,
         rng: &mut ChaCha8Rng,
     ) -> TestConfig {
-        let defaults = TestConfig::default();
-        let full_rate = if self.overrides.has("rate") {
-            self.overrides.test.rate
-        } else {
-            numeric_option(challenge, "rate").unwrap_or(defaults.rate)
-        };
+        let full_rate = self.full_rate(challenge);
         let time_limit = self.draw_time_limit(challenge, full_rate, rng);
+        let nemesis_interval = time_limit / one_of(&NEMESIS_OPERATIONS, rng);
 
-        // An operation may reach every node, so a larger cluster gets fewer operations.
-        let nodes = u32::try_from(drawn.nodes.len()).expect("the number of nodes is bounded");
-        let operations = (MAX_NODE_OPERATIONS / nodes).clamp(MIN_OPERATIONS, MAX_OPERATIONS);
-        let affordable_rate = (f64::from(operations) / time_limit.as_secs_f64()).ceil();
-
+        let defaults = TestConfig::default();
         TestConfig {
             time_limit,
-            rate: affordable_rate.min(full_rate),
+            rate: affordable_rate(drawn.nodes.len(), time_limit).min(full_rate),
             concurrency: drawn.nodes.len(),
             latency: defaults.latency,
             delivery: defaults.delivery,
             loss: 0.0,
             duplication: 0.0,
             nemesis: self.faults.clone().unwrap_or_default(),
-            nemesis_interval: time_limit / one_of(&NEMESIS_OPERATIONS, rng),
+            nemesis_interval,
             // A challenge ignores the strict checks, but they are always on with a client program.
             rules: Rules { is_strict: drawn.client.is_some(), ..drawn.rules },
             has_challenge_rules: true,
             has_short_recovery: true,
             ..drawn
         }
+    }
+
+    /// Returns the request rate that the user has set, or else that of the challenge.
+    fn full_rate(&self, challenge: &Challenge) -> f64 {
+        if self.overrides.has("rate") {
+            return self.overrides.test.rate;
+        }
+        numeric_option(challenge, "rate").unwrap_or_else(|| TestConfig::default().rate)
     }
 
     /// Draws the time limit of a test. The drawn length is raised to allow [`MIN_OPERATIONS`] at `full_rate`, and then
@@ -77,6 +77,14 @@ impl Swarm {
         let max_seconds = numeric_option(challenge, "time-limit").expect("every challenge has a time limit");
         self.lead_in() + Duration::from_secs_f64(drawn_seconds.max(min_seconds).min(max_seconds))
     }
+}
+
+/// Returns the highest request rate at which a test is still cheap to run.
+fn affordable_rate(nodes: usize, time_limit: Duration) -> f64 {
+    let nodes = u32::try_from(nodes).expect("the number of nodes is bounded");
+    // An operation may reach every node, so a larger cluster gets fewer operations.
+    let operations = (MAX_NODE_OPERATIONS / nodes).clamp(MIN_OPERATIONS, MAX_OPERATIONS);
+    (f64::from(operations) / time_limit.as_secs_f64()).ceil()
 }
 
 fn numeric_option(challenge: &Challenge, name: &str) -> Option<f64> {

@@ -1,6 +1,7 @@
 //! Fits a test to a slow failover. Most tests become the same test on a slower clock: everything takes longer by one
 //! factor, so as many operations overlap as on a fast node.
 
+use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use crate::swarm::Swarm;
@@ -28,38 +29,47 @@ impl Swarm {
             return;
         }
 
-        let is_slowed_down = !config.seed.is_multiple_of(FAST_CLOCK_ONE_IN);
-        let achieved_scale = if self.overrides.has("time-limit") {
-            self.lengthen_faults_within_time_limit(config, scale)
-        } else {
-            config.nemesis_interval *= scale;
-            if is_slowed_down && !self.overrides.has("rate") {
-                self.spread_load(config, scale);
-            } else {
-                // The rate stays, so the test grows only as far as its faults need.
-                config.time_limit = config.time_limit.max(self.lead_in() + config.nemesis_interval * MIN_INTERVALS);
-            }
-            scale
-        };
+        let usual_interval = config.nemesis_interval;
+        config.nemesis_interval = self.scaled_interval(usual_interval, scale);
 
-        if is_slowed_down && achieved_scale > 1 {
-            self.slow_down_requests(config, achieved_scale);
+        let keeps_load = config.seed.is_multiple_of(FAST_CLOCK_ONE_IN);
+        if keeps_load || self.overrides.has("rate") {
+            self.make_room_for_faults(config);
+        } else {
+            self.spread_load(config, scale);
+        }
+
+        // The user's time limit may have left room for less than the full scale.
+        let achieved_scale = config.nemesis_interval.as_millis() / usual_interval.as_millis();
+        if !keeps_load && achieved_scale > 1 {
+            self.slow_down_requests(config, u32::try_from(achieved_scale).expect("it is at most `scale`"));
         }
     }
 
-    /// Multiplies the interval between faults by up to `scale`, as far as the user's time limit has room for it.
-    /// Returns the achieved factor, rounded down.
-    fn lengthen_faults_within_time_limit(&self, config: &mut TestConfig, scale: u32) -> u32 {
-        let usual_interval = config.nemesis_interval;
+    /// Returns the interval between faults, multiplied by `scale` as far as the user's time limit has room for it.
+    fn scaled_interval(&self, usual_interval: Duration, scale: u32) -> Duration {
+        let fully_scaled = usual_interval * scale;
+        if !self.overrides.has("time-limit") {
+            return fully_scaled;
+        }
         let longest_that_fits = self.overrides.test.time_limit / MIN_INTERVALS;
-        config.nemesis_interval = longest_that_fits.clamp(usual_interval, usual_interval * scale);
-
-        let factor = config.nemesis_interval.as_millis() / usual_interval.as_millis();
-        u32::try_from(factor).expect("the factor is at most `scale`")
+        longest_that_fits.clamp(usual_interval, fully_scaled)
     }
 
-    /// Spreads the operations after the lead-in over `factor` times as much time.
+    /// Lengthens a test only as far as its faults need, unless the user has set the time limit.
+    fn make_room_for_faults(&self, config: &mut TestConfig) {
+        if !self.overrides.has("time-limit") {
+            let needed = self.lead_in() + config.nemesis_interval * MIN_INTERVALS;
+            config.time_limit = config.time_limit.max(needed);
+        }
+    }
+
+    /// Spreads the operations after the lead-in over `factor` times as much time, unless the user has set the time
+    /// limit.
     fn spread_load(&self, config: &mut TestConfig, factor: u32) {
+        if self.overrides.has("time-limit") {
+            return;
+        }
         let lead_in = self.lead_in();
         config.time_limit = lead_in + config.time_limit.saturating_sub(lead_in) * factor;
         // Two decimals keep the printed command short.
@@ -68,21 +78,21 @@ impl Swarm {
 
     /// Multiplies the latency and the client timeout by `factor`. A latency that the user has set is not scaled.
     fn slow_down_requests(&self, config: &mut TestConfig, factor: u32) {
-        // The default timeout depends on the latency, so it is scaled before the latency changes.
-        let scaled_timeout = config.default_client_timeout() * factor;
+        let timeout_at_old_latency = config.default_client_timeout();
         config.latency.mean_ms = if self.overrides.has("latency") {
             self.overrides.test.latency.mean_ms
         } else {
             MAX_LATENCY_MS.min(config.latency.mean_ms * u64::from(factor))
         };
-        // The user's latency may call for an even longer timeout.
-        config.client_timeout = Some(scaled_timeout.max(config.default_client_timeout()));
+        let timeout_at_new_latency = config.default_client_timeout();
+
+        // The user's latency may call for more than the scaled timeout.
+        config.client_timeout = Some(timeout_at_new_latency.max(timeout_at_old_latency * factor));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use gossip_gloomers_runtime::time::Duration;
     use gossip_gloomers_simulator::workload::WorkloadKind;
 
     use super::*;

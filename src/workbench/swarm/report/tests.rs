@@ -205,7 +205,7 @@ fn a_merged_report_claims_no_seed_that_did_not_run() {
     let seeds = |last: SwarmReport| {
         let mut merged = report(1, 3, [4]);
         [report(2, 3, []), last].into_iter().try_for_each(|other| merged.merge(other)).expect("one swarm");
-        merged.seeds().replace(" (range 1 to 99, 3 of 3 shards)", "")
+        merged.describe_seeds().replace(" (range 1 to 99, 3 of 3 shards)", "")
     };
     assert_eq!(seeds(report(3, 3, [])), "99");
     assert_eq!(seeds(SwarmReport { skipped_seeds: Some(2), ..report(3, 3, []) }), "99; 2 of the range did not run");

@@ -20,6 +20,21 @@ const MAX_PRINTED: usize = 10;
 /// The maximum number of rows in the table of kinds, which is about a screenful. JSON and `JUnit` have all kinds.
 pub(super) const MAX_KINDS: usize = 40;
 
+/// Writes an example of each kind that is printed in full, and the next steps if there is a new kind.
+fn write_examples(f: &mut fmt::Formatter<'_>, groups: &[KindGroup<'_>]) -> fmt::Result {
+    for group in groups::detailed(groups) {
+        writeln!(f, "{group}")?;
+    }
+    if groups.iter().any(|group| group.standing == Standing::New) {
+        writeln!(f, "A swarm does not save run folders. Run one of the commands above for a full report.")?;
+        writeln!(
+            f,
+            "To see seed N, add --first-seed N --seeds 1, without --shard. To set a kind aside, add --known KIND.\n"
+        )?;
+    }
+    Ok(())
+}
+
 /// Writes the valid tests that are worst by one `criterion`, each with its value and its command, if there are any.
 fn write_ranking<T>(
     f: &mut fmt::Formatter<'_>,
@@ -48,7 +63,7 @@ impl SwarmReport {
             text.extend(groups.iter().take(MAX_KINDS).map(KindGroup::to_markdown_row));
         }
 
-        if let Some(reason) = self.untested() {
+        if let Some(reason) = self.why_untested() {
             text += &markdown_paragraph(&reason);
         }
         for note in self.notes_below_table(&groups) {
@@ -72,8 +87,8 @@ impl SwarmReport {
         let tests = counted(self.tests, "test");
         let failures = self.failures.len();
         let mut text = format!("### gloomers swarm: {workload}, {tests}, {failures} failed{}", self.known_clause());
-        if let Some(missing) = self.incomplete() {
-            write!(text, ", incomplete: {missing}").expect(INFALLIBLE);
+        if let Some(reason) = self.why_incomplete() {
+            write!(text, ", incomplete: {reason}").expect(INFALLIBLE);
         }
         text.push_str("\n\n");
 
@@ -82,7 +97,7 @@ impl SwarmReport {
         }
 
         text.push_str("| seeds | operations | undecided | failures |\n|---|--:|--:|--:|\n");
-        writeln!(text, "| {} | {operations} | {undecided} | {failures} |", self.seeds()).expect(INFALLIBLE);
+        writeln!(text, "| {} | {operations} | {undecided} | {failures} |", self.describe_seeds()).expect(INFALLIBLE);
         text
     }
 
@@ -109,18 +124,21 @@ impl SwarmReport {
     }
 
     /// Describes the seeds that were run: their count, their range, the shards, and any gaps.
-    pub(super) fn seeds(&self) -> String {
+    pub(super) fn describe_seeds(&self) -> String {
         let text = format!("{} (range {}{})", self.tests, self.seed_range(), self.shard_clause());
-        // In earlier releases, shards could overlap if they shared a corpus. The failures are sorted by seed, so a
-        // repeated test shows as two equal neighbors.
-        let has_overlap = self.shards > 1 && self.failures.windows(2).any(|pair| pair[0].case == pair[1].case);
-        if has_overlap {
+        if self.have_shards_overlapped() {
             format!("{text}; the shards repeated some seeds, and may have skipped others")
         } else if let Some(skipped) = self.seeds_not_run() {
             format!("{text}; {skipped} of the range did not run")
         } else {
             text
         }
+    }
+
+    /// Returns whether two shards report the same failed test, as those of earlier releases could with a shared corpus.
+    fn have_shards_overlapped(&self) -> bool {
+        // The failures are sorted by seed, so a repeated test shows as two equal neighbors.
+        self.shards > 1 && self.failures.windows(2).any(|pair| pair[0].case == pair[1].case)
     }
 
     fn seed_range(&self) -> String {
@@ -132,7 +150,7 @@ impl SwarmReport {
         format!("{first} to {last}")
     }
 
-    /// Says which shards the report covers. The clause is empty if the swarm is not split.
+    /// Names the report's only shard, or else counts the completed ones. The clause is empty if the swarm is not split.
     fn shard_clause(&self) -> String {
         let total = self.shards;
         if total == 1 {
@@ -146,14 +164,19 @@ impl SwarmReport {
 
     /// Returns how many seeds of the range are known not to have run, if any.
     fn seeds_not_run(&self) -> Option<u64> {
-        // Earlier releases did not count the skipped seeds, but with all shards the number of tests reveals them.
+        // Shards of earlier releases did not count their skipped seeds, so the count alone may be too low.
+        self.skipped_seeds.max(self.shortfall_of_tests())
+    }
+
+    /// Returns how many fewer tests ran than the range has seeds, if any. That is known only for a report on all
+    /// shards of a limited range.
+    fn shortfall_of_tests(&self) -> Option<u64> {
         let has_all_shards = self.reported_shards().count() as u64 == self.shards;
-        let shortfall = self.seeds.saturating_sub(self.tests as u64);
-        if has_all_shards && self.seeds < UNLIMITED && shortfall > 0 {
-            Some(shortfall.max(self.skipped_seeds.unwrap_or(0)))
-        } else {
-            self.skipped_seeds
+        if !has_all_shards || self.seeds >= UNLIMITED {
+            return None;
         }
+        let tests = self.tests as u64;
+        if tests < self.seeds { Some(self.seeds - tests) } else { None }
     }
 
     /// Writes the valid tests with the worst performance, and a blank line if there are any.
@@ -172,10 +195,22 @@ impl SwarmReport {
             write_row(f, "tested", one_line(program))?;
         }
         write_row(f, "workload", &self.workload)?;
-        write_row(f, "seeds", self.seeds())?;
+        write_row(f, "seeds", self.describe_seeds())?;
         write_row(f, "operations", self.operations)?;
         if let Some(succeeded) = self.succeeded {
             write_row(f, "succeeded", succeeded)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the number of failures, a row for each of the first kinds, and the notes.
+    fn write_failure_table(&self, f: &mut fmt::Formatter<'_>, groups: &[KindGroup<'_>]) -> fmt::Result {
+        write_row(f, "failures", format_args!("{}{}", self.failures.len(), self.known_clause()))?;
+        for group in groups.iter().take(MAX_KINDS) {
+            write_row(f, &format!("  {}", group.size()), group.summary())?;
+        }
+        for note in self.notes_below_table(groups) {
+            write_row(f, "  note", note)?;
         }
         Ok(())
     }
@@ -204,10 +239,10 @@ impl SwarmReport {
             write_row(f, "not exact", format_args!("{} {reason}", counted(self.inexact, "test")))?;
         }
 
-        if let Some(missing) = self.incomplete() {
-            write_row(f, "incomplete", missing)?;
+        if let Some(reason) = self.why_incomplete() {
+            write_row(f, "incomplete", reason)?;
         }
-        if let Some(reason) = self.untested() {
+        if let Some(reason) = self.why_untested() {
             write_row(f, "no verdict", reason)?;
         }
         Ok(())
@@ -218,28 +253,10 @@ impl SwarmReport {
 impl fmt::Display for SwarmReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let groups = self.groups();
-        for group in groups::detailed(&groups) {
-            writeln!(f, "{group}")?;
-        }
-        if groups.iter().any(|group| group.standing == Standing::New) {
-            writeln!(f, "A swarm does not save run folders. Run one of the commands above for a full report.")?;
-            writeln!(
-                f,
-                "To see seed N, add --first-seed N --seeds 1, without --shard. To set a kind aside, add --known KIND.\n"
-            )?;
-        }
-
+        write_examples(f, &groups)?;
         self.write_worst_tests(f)?;
         self.write_totals(f)?;
         self.write_caveats(f)?;
-
-        write_row(f, "failures", format_args!("{}{}", self.failures.len(), self.known_clause()))?;
-        for group in groups.iter().take(MAX_KINDS) {
-            write_row(f, &format!("  {}", group.size()), group.summary())?;
-        }
-        for note in self.notes_below_table(&groups) {
-            write_row(f, "  note", note)?;
-        }
-        Ok(())
+        self.write_failure_table(f, &groups)
     }
 }
