@@ -113,7 +113,7 @@ impl<'a> Evidence<'a> {
 
     /// Returns whether, at or after `since_us`, a node was sent messages whose type is not in `known_types`. Such
     /// messages may carry a value in a form that we cannot recognize, such as a range, a delta or compressed data.
-    pub(crate) fn has_other_messages(&self, node: &str, since_us: i64, known_types: &[Option<String>]) -> bool {
+    pub(crate) fn has_untraceable_messages(&self, node: &str, since_us: i64, known_types: &[Option<String>]) -> bool {
         let last_payloads = self.last_payloads.get_or_init(|| self.find_last_payloads());
         last_payloads.iter().any(|((receiver, message_type), sent)| {
             receiver == node && self.us(*sent) >= since_us && !known_types.contains(message_type)

@@ -46,7 +46,7 @@ pub struct Findings {
     pub omitted: usize,
     /// The first explanation of the minimal test, if that is another run. Its operations and messages are those that
     /// the cause describes.
-    pub of_minimal_test: Option<Explanation>,
+    pub minimal_test_finding: Option<Explanation>,
     /// The events that lead up to the first finding, if the run is too large for a trace.
     pub story: Option<Story>,
     story_of_minimal_test: Option<Story>,
@@ -293,7 +293,7 @@ impl Findings {
 
     /// Inserts the cause that the shrinker found. `minimal` are the findings of the minimal test, if it is another run.
     pub fn add_cause(&mut self, cause: Explanation, minimal: Option<&Self>) {
-        self.of_minimal_test = minimal.and_then(Self::first).cloned();
+        self.minimal_test_finding = minimal.and_then(Self::first).cloned();
         self.story_of_minimal_test = minimal.and_then(|it| it.story.clone());
         self.lead_with(cause);
     }
@@ -340,7 +340,7 @@ impl Findings {
 
     /// Counts the findings of the full test that get no whole paragraph in a short report.
     fn count_hidden(&self, main: Option<&Explanation>, context: &ShortReportContext) -> usize {
-        let is_main_from_full_test = main.is_some() && self.of_minimal_test.is_none();
+        let is_main_from_full_test = main.is_some() && self.minimal_test_finding.is_none();
         let shown = context.paragraph_count + usize::from(is_main_from_full_test);
         self.explanations.len() + self.omitted - shown
     }
@@ -363,7 +363,7 @@ impl Findings {
 
     /// Returns the story of the run that the [main finding](Self::main_finding) is from.
     const fn main_story(&self) -> Option<&Story> {
-        if self.of_minimal_test.is_some() { self.story_of_minimal_test.as_ref() } else { self.story.as_ref() }
+        if self.minimal_test_finding.is_some() { self.story_of_minimal_test.as_ref() } else { self.story.as_ref() }
     }
 
     /// Formats the cause without its command, which is printed separately. The story of a crash leaves it less room.
@@ -375,7 +375,7 @@ impl Findings {
 
     /// Formats the story, or else the `trace`, below a heading. `run` is the folder of the full test.
     fn timeline(&self, trace: &[ReportLine], run: &Path) -> Vec<ReportLine> {
-        let folder = if self.of_minimal_test.is_some() { run.join(MINIMAL_TEST) } else { run.to_owned() };
+        let folder = if self.minimal_test_finding.is_some() { run.join(MINIMAL_TEST) } else { run.to_owned() };
         let command = format!("gloomers trace {}", shell_word(&folder.display().to_string()));
 
         let mut lines = Vec::new();
@@ -392,7 +392,7 @@ impl Findings {
 
     /// Says how to see the `hidden` findings for which a short report has no room.
     fn advice_to_see(&self, hidden: usize, run: &Path) -> String {
-        let more = if self.of_minimal_test.is_some() {
+        let more = if self.minimal_test_finding.is_some() {
             counted(hidden, "finding") + " of the full test"
         } else {
             counted(hidden, "more finding")
@@ -402,7 +402,7 @@ impl Findings {
 
     /// Returns the first finding of the minimal test, or else of the full test.
     fn main_finding(&self) -> Option<Explanation> {
-        let Some(minimal) = &self.of_minimal_test else { return self.first().cloned() };
+        let Some(minimal) = &self.minimal_test_finding else { return self.first().cloned() };
         let mut finding = prefixed(IN_MINIMAL_TEST, minimal);
         // A hint may need more operations than the minimal test has.
         if finding.hints.is_empty()
@@ -435,7 +435,7 @@ impl Findings {
         for explanation in &self.explanations {
             lines.extend(paragraph(explanation, usize::MAX));
             if explanation.topic.is_cause()
-                && let Some(minimal) = &self.of_minimal_test
+                && let Some(minimal) = &self.minimal_test_finding
             {
                 lines.extend(paragraph(&prefixed(IN_MINIMAL_TEST, minimal), usize::MAX));
             }

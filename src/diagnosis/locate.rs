@@ -104,7 +104,7 @@ impl Locations {
 
     /// Finds the source lines for a test that could not start: where a node crashed, waits or computes.
     #[must_use]
-    pub fn of_error(config: &TestConfig, error: &TestError) -> Self {
+    pub fn of_failed_start(config: &TestConfig, error: &TestError) -> Self {
         if !config.has_programs() {
             return Self::default();
         }
@@ -172,7 +172,7 @@ impl Locations {
     fn attach_sites(&self, evidence: &Evidence<'_>, explanation: &mut Explanation, suspicions: &[Suspicion]) {
         let mut step_messages = Vec::new();
         for step in &mut explanation.steps {
-            let messages = sends::of_step(evidence, step);
+            let messages = sends::message_ids_of_step(evidence, step);
             step.sites = self.step_sites(step, &messages);
             step_messages.extend(messages);
         }
@@ -299,7 +299,7 @@ impl<'a, 'run> ReplayTargets<'a, 'run> {
         let nodes_run_user_code = config.subject.program().is_some();
         let send_moments = if nodes_run_user_code { sends::moments(evidence, &self.messages) } else { BTreeSet::new() };
         let mut wait_moments = waits::moments(evidence, &self.suspicions);
-        wait_moments.extend(waits::of_hung_client(evidence));
+        wait_moments.extend(waits::hung_client_moment(evidence));
 
         let mut recorder = StackRecorder::new(send_moments, wait_moments);
         recorder.reports = ReportSearch::new(evidence, MAX_INSPECTED);

@@ -381,7 +381,7 @@ impl ValuePaths {
     }
 
     /// Returns whether messages of this type hold values.
-    pub(crate) fn are_in(&self, kind: &str) -> bool {
+    pub(crate) fn has_message_type(&self, kind: &str) -> bool {
         self.paths.iter().any(|path| path.strip_prefix(kind).is_some_and(|rest| rest.starts_with('.')))
     }
 

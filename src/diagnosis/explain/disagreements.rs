@@ -156,12 +156,12 @@ fn was_never_sent(evidence: &Evidence<'_>, journey: &Journey<'_>, node: &str, si
     if !journey.carriers.is_empty() || evidence.is_truncated() || evidence.has_unknown_paths() {
         return false;
     }
-    !evidence.has_other_messages(node, since_us, &traceable_types(evidence))
+    !evidence.has_untraceable_messages(node, since_us, &traceable_types(evidence))
 }
 
 /// Returns the types of the messages between servers in which written values can be recognized.
 fn traceable_types(evidence: &Evidence<'_>) -> Vec<Option<String>> {
     let paths = evidence.value_paths(written_items);
     let types: BTreeSet<_> = evidence.server_messages().filter_map(MessageRecord::kind).collect();
-    types.into_iter().filter(|message_type| paths.are_in(message_type)).map(Some).collect()
+    types.into_iter().filter(|message_type| paths.has_message_type(message_type)).map(Some).collect()
 }

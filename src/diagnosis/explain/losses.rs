@@ -40,7 +40,7 @@ fn lists_in(record: &MessageRecord) -> Vec<Vec<Value>> {
 
 /// Returns whether messages of this one's type carry the values of the set.
 fn type_holds_values(evidence: &Evidence<'_>, record: &MessageRecord) -> bool {
-    record.kind().is_some_and(|kind| evidence.value_paths(added_items).are_in(&kind))
+    record.kind().is_some_and(|kind| evidence.value_paths(added_items).has_message_type(&kind))
 }
 
 /// Proof that a node had a value, and a later read on that node which lacks the value.
@@ -157,7 +157,7 @@ pub(super) fn not_forwarded(evidence: &Evidence<'_>, journey: &Journey<'_>, orig
 
     // A message of another type may have carried the value in a form that we cannot recognize.
     let history_start_us = 0;
-    if evidence.has_other_messages(dest, history_start_us, &[batch.kind()]) {
+    if evidence.has_untraceable_messages(dest, history_start_us, &[batch.kind()]) {
         return None;
     }
     let received = journey.first_receipt(src)?.time;

@@ -20,7 +20,7 @@ const MAX_PER_STEP: usize = 3;
 const SAMPLED_PREFIX: usize = 1_000;
 
 /// Returns the IDs of the first messages that a step names. A step about an operation's result names the reply.
-pub(super) fn of_step(evidence: &Evidence<'_>, step: &ExplanationStep) -> Vec<u64> {
+pub(super) fn message_ids_of_step(evidence: &Evidence<'_>, step: &ExplanationStep) -> Vec<u64> {
     let is_invocation = step.claim == Claim::Operation { kind: "invoke" };
     let mut ids: Vec<_> = step.messages.iter().copied().take(MAX_PER_STEP).collect();
     if !is_invocation && let Some(reply) = step.op.and_then(|op| evidence.reply_of(op)) {
@@ -75,7 +75,7 @@ pub(super) fn messages_to_locate<'a>(
 /// Returns the IDs of the messages that an explanation names in its hints, and then in its steps.
 fn cited_ids(evidence: &Evidence<'_>, explanation: &Explanation) -> impl Iterator<Item = u64> {
     let in_hints = explanation.hints.iter().flat_map(Hint::messages);
-    let in_steps = explanation.steps.iter().flat_map(|step| of_step(evidence, step));
+    let in_steps = explanation.steps.iter().flat_map(|step| message_ids_of_step(evidence, step));
     in_hints.chain(in_steps)
 }
 

@@ -98,14 +98,14 @@ pub(super) fn last_sites(config: &TestConfig, recorder: &StackRecorder, sources:
 }
 
 /// Returns the moment at which a client program was found to hang, if one did.
-pub(super) fn of_hung_client(evidence: &Evidence<'_>) -> Option<Moment> {
+pub(super) fn hung_client_moment(evidence: &Evidence<'_>) -> Option<Moment> {
     let failure = evidence.setting.client_programs.as_ref()?.failure.as_ref()?;
     Some(Moment { time: evidence.time(failure.hung_at_us?), node: evidence.host_index(&failure.name)? })
 }
 
 /// Returns all places at which a hanging client program waits.
 pub(super) fn client_sites(evidence: &Evidence<'_>, recorder: &StackRecorder, sources: &mut Sources) -> Vec<Site> {
-    let Some(moment) = of_hung_client(evidence) else { return Vec::new() };
+    let Some(moment) = hung_client_moment(evidence) else { return Vec::new() };
     let client = &evidence.setting.hosts()[moment.node];
     sites_of_largest(group_by_place(recorder.tasks_before(moment)), client, evidence.us(moment.time), sources)
 }

@@ -30,7 +30,7 @@ impl Signals {
     /// Returns whether a pending signal interrupts the thread's wait. `awaited` holds the signals that the thread is
     /// explicitly waiting for. `taken` accumulates the process-directed signals that have already woken a thread, so
     /// that each wakes only one.
-    pub(crate) const fn wake(&self, awaited: u64, taken: &mut u64) -> bool {
+    pub(crate) const fn claim_interruption(&self, awaited: u64, taken: &mut u64) -> bool {
         let interrupting = self.deliverable() | awaited;
         let for_thread = self.own & interrupting;
         let for_process = self.shared & interrupting & !*taken;
@@ -56,7 +56,7 @@ mod tests {
         fn a_signal_for_a_process_wakes_the_first_thread_that_does_not_block_it(masks: Vec<u64>, signal in 1..=64) {
             let (shared, mut taken) = (bit(signal), 0);
             let threads = masks.iter().map(|&blocked| Signals { shared, blocked, caught: shared, own: 0, ignored: 0 });
-            let woken = threads.enumerate().filter(|(_, signals)| signals.wake(0, &mut taken));
+            let woken = threads.enumerate().filter(|(_, signals)| signals.claim_interruption(0, &mut taken));
             prop_assert!(woken.map(|(thread, _)| thread).eq(masks.iter().position(|mask| mask & shared == 0)));
         }
     }
@@ -65,8 +65,8 @@ mod tests {
     fn sigchld_wakes_only_a_thread_that_catches_or_awaits_it() {
         let child = bit(libc::SIGCHLD);
         let pending = Signals { own: child, ..Signals::default() };
-        assert!(!pending.wake(0, &mut 0));
-        assert!(Signals { caught: child, ..pending }.wake(0, &mut 0));
-        assert!(Signals { blocked: child, ..pending }.wake(child, &mut 0));
+        assert!(!pending.claim_interruption(0, &mut 0));
+        assert!(Signals { caught: child, ..pending }.claim_interruption(0, &mut 0));
+        assert!(Signals { blocked: child, ..pending }.claim_interruption(child, &mut 0));
     }
 }

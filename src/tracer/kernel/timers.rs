@@ -214,7 +214,7 @@ impl Timers {
 
     /// Returns and resets a timer's expiration count, including the periods that have elapsed since it last fired.
     /// Returns zero if the timer has not fired.
-    pub(crate) fn take(&mut self, id: TimerId, node_time: Time) -> u64 {
+    pub(crate) fn take_expirations(&mut self, id: TimerId, node_time: Time) -> u64 {
         let Some(timer) = self.by_id.get_mut(&id) else { return 0 };
         let has_fired = timer.expirations > 0;
         if !has_fired {
@@ -293,7 +293,7 @@ mod tests {
         assert!(timers.expire(Time::from_nanos(4), &clocks, |_| true).is_empty());
         assert!(timers.expire(Time::from_nanos(5), &clocks, |_| false).is_empty(), "the node is paused");
         assert_eq!(timers.expire(Time::from_nanos(9), &clocks, |_| true).len(), 1);
-        assert_eq!((timers.take(WHICH, Time::from_nanos(9)), timers.next(|_| true)), (1, None));
+        assert_eq!((timers.take_expirations(WHICH, Time::from_nanos(9)), timers.next(|_| true)), (1, None));
     }
 
     #[test]
@@ -328,7 +328,7 @@ mod tests {
                 }
             }
             let all = now.as_nanos().checked_sub(first).map_or(0, |late| late / interval + 1);
-            let unreported = timers.take(WHICH, now);
+            let unreported = timers.take_expirations(WHICH, now);
             // Expirations within the last `MIN_PERIOD` may not have been reported yet.
             let unseen = 50_000 / interval + 1;
             let counted = reported + unreported;

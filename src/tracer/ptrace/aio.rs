@@ -125,7 +125,7 @@ impl Tracer {
         // Only `finish_submission` knows whether an accepted request concerns the node's folder.
         let is_on_disk = false;
         let follow_up = self.disk_follow_up(node, is_on_disk, DiskWork::Submit(Submission { ring, requests }));
-        Ok(self.follow_up(thread, follow_up))
+        Ok(self.pass_with_follow_up(thread, follow_up))
     }
 
     /// Reads the requests behind the `count` pointers at `list`, but no more than the ring has slots.

@@ -216,7 +216,7 @@ impl Tracer {
 
         let entry = auxiliary_entry(&auxiliary, AT_ENTRY).unwrap_or_default();
         self.find_points(process, entry);
-        let has_random_instructions = self.find_random_instructions(process, entry);
+        let has_random_instructions = self.trap_random_instructions(process, entry);
         // Reading symbols is slow, and a program without `RDRAND` or `RDSEED` has no `std::random_device` of its own.
         if has_random_instructions {
             self.replace_own_device(process, entry);

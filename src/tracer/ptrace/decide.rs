@@ -74,7 +74,7 @@ impl Tracer {
         } else {
             "It failed with ENOSYS, as on an older kernel; if this matters, run it without --virtual-time"
         };
-        self.nondeterminism.unsimulated(&self.names[self.threads[thread].node], call.number, remark);
+        self.nondeterminism.record_unsimulated(&self.names[self.threads[thread].node], call.number, remark);
         Decision::failure(Errno::NOSYS)
     }
 
@@ -83,7 +83,7 @@ impl Tracer {
         let has_timed_out = matches!(result.wrapping_neg() as i32, libc::EAGAIN | libc::ETIMEDOUT);
         if result >= 0 || has_timed_out {
             let Thread { node, last_call, .. } = self.threads[thread];
-            self.nondeterminism.unsimulated(&self.names[node], last_call, remark);
+            self.nondeterminism.record_unsimulated(&self.names[node], last_call, remark);
         }
     }
 

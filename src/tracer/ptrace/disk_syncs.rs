@@ -44,7 +44,7 @@ impl Tracer {
             Ok(sync) => sync,
             Err(error) => return Ok(Decision::failure(error)),
         };
-        self.follow_up(thread, self.disk_follow_up(node, is_on_disk, DiskWork::Sync(vec![sync])));
+        self.pass_with_follow_up(thread, self.disk_follow_up(node, is_on_disk, DiskWork::Sync(vec![sync])));
         Ok(Decision::Return(0))
     }
 

@@ -265,7 +265,7 @@ impl Tracer {
     /// Arranges for a write to be recorded when its call returns.
     fn record_write_at_exit(&mut self, thread: ThreadId, open: &OpenFile, write: AdmittedWrite) {
         let follow_up = self.disk_follow_up(self.threads[thread].node, open.is_on_disk(), DiskWork::Write(write));
-        self.follow_up(thread, follow_up);
+        self.pass_with_follow_up(thread, follow_up);
     }
 
     /// Handles `ftruncate`, `fallocate`, and the requests of `ioctl` that clone blocks.
@@ -286,7 +286,7 @@ impl Tracer {
             Err(error) => return Ok(Decision::failure(error)),
         };
         // The touch comes second, because `follow_up` replaces the record of the call.
-        let decision = self.follow_up(thread, follow_up);
+        let decision = self.pass_with_follow_up(thread, follow_up);
         let touch = Touch::Contents(allocation, open.status.len());
         self.touch_on_success(thread, vec![(Subject::Known(Box::new(open.status)), touch)]);
         Ok(decision)

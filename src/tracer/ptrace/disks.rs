@@ -244,12 +244,12 @@ impl Tracer {
     }
 
     /// Returns the decision for a read that fails because of a disk fault, or `None` if the read can proceed.
-    pub(super) fn failed_read(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
-        self.failed_read_of(thread, call.arguments[0])
+    pub(super) fn apply_read_fault(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
+        self.apply_read_fault_to(thread, call.arguments[0])
     }
 
-    /// Like [`Tracer::failed_read`], for any call that reads from this file descriptor.
-    pub(super) fn failed_read_of(&mut self, thread: ThreadId, fd: u64) -> io::Result<Option<Decision>> {
+    /// Like [`Tracer::apply_read_fault`], for any call that reads from this file descriptor.
+    pub(super) fn apply_read_fault_to(&mut self, thread: ThreadId, fd: u64) -> io::Result<Option<Decision>> {
         let node = self.threads[thread].node;
         let fails = self.nodes[node].disk.fault == Some(DiskFault::Error)
             && self.open_file(thread, fd)?.is_some_and(|open| open.is_on_disk());
@@ -274,7 +274,7 @@ impl Tracer {
     /// Leaves `work` on the node's folder to be done when a thread's call returns.
     pub(super) fn queue_disk_work(&mut self, thread: ThreadId, work: DiskWork) {
         let is_on_disk = true;
-        self.follow_up(thread, self.disk_follow_up(self.threads[thread].node, is_on_disk, work));
+        self.pass_with_follow_up(thread, self.disk_follow_up(self.threads[thread].node, is_on_disk, work));
     }
 
     /// Finishes a call on the disk that has returned `result`. Returns `None` if the thread has to wait.

@@ -424,7 +424,7 @@ impl Tracer {
         self.check_executable(node, pid)?;
 
         self.instrument_program(process)?;
-        self.find_standard_streams(process);
+        self.record_standard_streams(process);
         self.patch_go_runtime(process);
         self.watch_instructions(process);
         Ok(())
@@ -444,7 +444,7 @@ impl Tracer {
         }
         if switches_user(&program) {
             self.nondeterminism
-                .refused(name, "executed a set-user-ID program, which ran without its owner's privileges");
+                .record_refusal(name, "executed a set-user-ID program, which ran without its owner's privileges");
         }
         Ok(())
     }

@@ -62,11 +62,11 @@ impl Tracer {
         } else {
             self.describe_file(call, BUFFER_ARGUMENT, private.as_deref(), Some(self.processes[process].link_to(fd)))
         };
-        self.follow_up(thread, follow_up)
+        self.pass_with_follow_up(thread, follow_up)
     }
 
     /// Lets a call run unchanged, and takes an action when it returns.
-    pub(super) fn follow_up(&mut self, thread: ThreadId, follow_up: Option<FollowUp>) -> Decision {
+    pub(super) fn pass_with_follow_up(&mut self, thread: ThreadId, follow_up: Option<FollowUp>) -> Decision {
         self.threads[thread].file_call = follow_up.map(|it| FileCall { follow_up: Some(it), ..FileCall::default() });
         Decision::Pass
     }

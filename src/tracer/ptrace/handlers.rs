@@ -70,7 +70,7 @@ impl Tracer {
     pub(super) fn on_clone(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let remark = "The tracer does not support a process that has its own namespaces or asks not to be traced.";
         if call.arguments[0] as i32 & UNUSUAL_CLONE_FLAGS != 0 {
-            self.nondeterminism.unsimulated(&self.names[self.threads[thread].node], call.number, remark);
+            self.nondeterminism.record_unsimulated(&self.names[self.threads[thread].node], call.number, remark);
         }
         Ok(Decision::Pass)
     }
@@ -116,7 +116,7 @@ impl Tracer {
 
     pub(super) fn on_ptrace(&mut self, thread: ThreadId, _: &Call) -> io::Result<Decision> {
         let node = &self.names[self.threads[thread].node];
-        self.nondeterminism.refused(node, "tried to use ptrace, which is unavailable in virtual time");
+        self.nondeterminism.record_refusal(node, "tried to use ptrace, which is unavailable in virtual time");
         Ok(Decision::failure(Errno::PERM))
     }
 

@@ -158,7 +158,7 @@ impl Tracer {
                  in TMPDIR, which is on another file system",
                 host_path.display()
             );
-            self.nondeterminism.refused(&self.names[node], &refusal);
+            self.nondeterminism.record_refusal(&self.names[node], &refusal);
         }
         Decision::failure(errno)
     }

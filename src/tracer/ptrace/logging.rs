@@ -18,7 +18,7 @@ use gossip_gloomers_runtime::time::Time;
 impl Tracer {
     /// Returns whether a call writes to the node's stderr or loads the time zone, which loggers do for their first
     /// timestamp. Remembers whether the thread has opened a time zone, so that its next reads are recognized too.
-    pub(super) fn is_logging(&mut self, thread: ThreadId, call: &Call) -> bool {
+    pub(super) fn track_logging(&mut self, thread: ThreadId, call: &Call) -> bool {
         let process = &self.processes[self.threads[thread].process];
         let path = match (call.number, call.arguments) {
             (libc::SYS_openat, [_, path_pointer, ..]) => process.memory.read_path(path_pointer).ok(),

@@ -72,7 +72,7 @@ impl Tracer {
 
     /// Handles a send on a socket, which may be simulated or real.
     fn send_on_any_socket(&mut self, thread: ThreadId, call: &Call, socket: OwnedFd) -> io::Result<Decision> {
-        if let Some(id) = self.locate(thread, call, &socket) {
+        if let Some(id) = self.record_socket_location(thread, call, &socket) {
             self.socket_operation(thread, call, socket, id)
         } else if socket_domain(&socket) == Ok(AddressFamily::UNIX) {
             self.begin_local_write(thread, call, socket, Channel::UnixSocket)

@@ -121,7 +121,7 @@ impl Tracer {
         if !is_paced_call {
             return false;
         }
-        !self.is_logging(thread, call) || self.may_delay_logging(thread)
+        !self.track_logging(thread, call) || self.may_delay_logging(thread)
     }
 
     /// Returns whether a thread's logging takes time. It does only if another thread could run meanwhile.

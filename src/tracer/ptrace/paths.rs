@@ -210,7 +210,7 @@ impl Tracer {
         // The tracer itself carries out a rename or a link between the run's files and the host's.
         let emulated = self.cross_call(thread, call, effect, &paths);
         let decision = if let Some(decision) = emulated {
-            self.follow_up(thread, follow_up);
+            self.pass_with_follow_up(thread, follow_up);
             decision
         } else {
             self.run_file_call(thread, call, &replaced, call.arguments, follow_up)?
@@ -423,7 +423,7 @@ impl Tracer {
     fn make_changeable(&mut self, node: usize, target: &Path, private: &Path, need: Need) {
         if let Err(error) = self.sandbox.allow_change(private, need) {
             let refusal = format!("could not rename the folder {}: {error}", target.display());
-            self.nondeterminism.refused(&self.names[node], &refusal);
+            self.nondeterminism.record_refusal(&self.names[node], &refusal);
         }
     }
 
@@ -492,7 +492,7 @@ impl Tracer {
         let scratch = match process.clock_table.scratch() {
             Some(scratch) if !replaced.is_empty() => scratch,
             // Without replacements, or without memory to hold them, the call runs unchanged.
-            _ => return Ok(self.follow_up(thread, follow_up)),
+            _ => return Ok(self.pass_with_follow_up(thread, follow_up)),
         };
 
         let arguments = write_replacements(&process.memory, scratch, replaced, arguments)?;

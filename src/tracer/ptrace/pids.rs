@@ -136,7 +136,7 @@ impl Tracer {
     }
 
     /// Refuses a call on the CPU clock of a process or thread that the node does not have.
-    pub(super) fn unknown_clock(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
+    pub(super) fn refuse_unknown_clock(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
         let owner = owner_of_clock(call.arguments[0] as i32);
         let is_unknown = owner.is_some_and(|owner| self.real_id(self.threads[thread].node, owner).is_none());
         if is_unknown { Ok(Some(Decision::failure(Errno::INVAL))) } else { Ok(None) }

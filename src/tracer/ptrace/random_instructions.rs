@@ -21,7 +21,7 @@ use super::system;
 impl Tracer {
     /// Sets breakpoints on the random number instructions of a newly executed program whose entry point is loaded at
     /// `entry`. Returns whether there are any candidates.
-    pub(super) fn find_random_instructions(&mut self, process: ProcessId, entry: u64) -> bool {
+    pub(super) fn trap_random_instructions(&mut self, process: ProcessId, entry: u64) -> bool {
         let path = format!("/proc/{}/exe", self.processes[process].pid);
         let found = self.random_instructions.get_or_compute(&path, RandomSites::search).unwrap_or_default();
         self.processes[process].random_instructions = found.loaded_at(entry);

@@ -48,7 +48,7 @@ impl Tracer {
         let kind = if is_stdin { DescriptorKind::Input } else { self.kind_of(node, &descriptor) };
 
         let simulated_socket =
-            if kind == DescriptorKind::Socket { self.locate(thread, call, &descriptor) } else { None };
+            if kind == DescriptorKind::Socket { self.record_socket_location(thread, call, &descriptor) } else { None };
         let Some(id) = simulated_socket else { return self.read_descriptor(thread, call, descriptor, kind) };
 
         let socket = Rc::into_inner(descriptor).expect("only stdin is shared");

@@ -42,7 +42,7 @@ fn closes(call: &Call, fd: u32) -> bool {
 
 impl Tracer {
     /// Records which standard streams of a process that has just called `execve` are those of its node.
-    pub(super) fn find_standard_streams(&mut self, process: ProcessId) {
+    pub(super) fn record_standard_streams(&mut self, process: ProcessId) {
         let node = self.processes[process].node;
         let duplicate = |fd: u32| self.processes[process].descriptor(fd.cast_signed()).ok().flatten();
         let [stdin, stdout, stderr] = [STDIN, STDOUT, STDERR].map(duplicate);

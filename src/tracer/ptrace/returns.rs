@@ -88,7 +88,7 @@ impl Tracer {
 
     /// Lets `select` or `pselect6` run, and has the remaining time corrected if the call has a timeout.
     fn enter_select(&mut self, thread: ThreadId, call: &Call, due: Option<Time>) -> io::Result<()> {
-        let Some(full_timeout) = self.timeout_of(thread, call)? else { return Ok(()) };
+        let Some(full_timeout) = self.select_deadline(thread, call)? else { return Ok(()) };
         self.pass_until_exit(thread, call, AtExit::WriteRemaining { due: due.unwrap_or(full_timeout) }, None)
     }
 
@@ -272,7 +272,7 @@ impl Tracer {
         // The call does not wait for specific signals, and no other thread is being woken.
         let awaited_signals = 0;
         let mut taken_signals = 0;
-        signals.wake(awaited_signals, &mut taken_signals)
+        signals.claim_interruption(awaited_signals, &mut taken_signals)
     }
 
     /// Rewinds a thread so that it repeats the call at whose entry it last stopped.

@@ -129,7 +129,7 @@ impl Tracer {
         signals.blocked = parked.mask.unwrap_or(signals.blocked);
         let awaited = if let Waiting::Signals(set) = parked.waiting { set } else { 0 };
 
-        let is_interrupted = signals.wake(awaited, claimed_signals);
+        let is_interrupted = signals.claim_interruption(awaited, claimed_signals);
         if is_interrupted {
             // Skip the delay, during which another thread could accept the signal.
             self.threads[thread].delay = None;

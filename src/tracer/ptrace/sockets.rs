@@ -97,7 +97,7 @@ impl Tracer {
         let Some(socket) = self.processes[self.threads[thread].process].descriptor(fd)? else {
             return Ok(Decision::Pass);
         };
-        let simulated_id = self.locate(thread, call, &socket);
+        let simulated_id = self.record_socket_location(thread, call, &socket);
         let Some(id) = simulated_id else { return Ok(self.real_socket_call(thread, call, fd)) };
 
         // A TCP socket can listen or connect again, but the Unix socket that stands in for it cannot.
@@ -234,13 +234,18 @@ impl Tracer {
     }
 
     /// Returns the simulated socket for which a file descriptor stands, if any.
-    pub(super) fn simulated(&self, socket: &OwnedFd) -> Option<SocketId> {
+    pub(super) fn simulated_socket_id(&self, socket: &OwnedFd) -> Option<SocketId> {
         self.network.by_cookie(socket_cookie(socket).ok()?)
     }
 
     /// Like [`Tracer::simulated`], for the first argument of a call. Also records where the program holds the socket.
-    pub(super) fn locate(&mut self, thread: ThreadId, call: &Call, socket: &OwnedFd) -> Option<SocketId> {
-        let id = self.simulated(socket)?;
+    pub(super) fn record_socket_location(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        socket: &OwnedFd,
+    ) -> Option<SocketId> {
+        let id = self.simulated_socket_id(socket)?;
         let process = self.threads[thread].process;
         let fd = call.arguments[0] as i32;
         self.network.place(id, SocketLocation { process, fd, cookie: self.network.cookie(id) });
@@ -253,7 +258,7 @@ impl Tracer {
         for process in self.nodes[node].processes.iter().map(|process| &self.processes[*process]) {
             for fd in process.open_descriptors() {
                 if let Ok(Some(socket)) = process.descriptor(fd)
-                    && let Some(id) = self.simulated(&socket)
+                    && let Some(id) = self.simulated_socket_id(&socket)
                     && let Ok(status) = fstat(&socket)
                 {
                     table.insert(id, self.network.entry(id, status.st_ino));
@@ -426,7 +431,7 @@ impl Tracer {
             (Errno::NETUNREACH, Some(peer)) => self.on_unreachable(node, peer),
             (Errno::MFILE, _) => {
                 let action = "opened more connections than the file descriptor limit allows (ulimit -n)";
-                self.nondeterminism.refused(&self.names[node], action);
+                self.nondeterminism.record_refusal(&self.names[node], action);
             }
             _ => {}
         }
@@ -436,13 +441,13 @@ impl Tracer {
     pub(super) fn on_unreachable(&mut self, node: usize, to: SocketAddr) {
         if !self.network.has_host(to.ip()) {
             let action = format!("tried to reach {to}, but only the test's nodes are reachable");
-            self.nondeterminism.refused(&self.names[node], &action);
+            self.nondeterminism.record_refusal(&self.names[node], &action);
         }
     }
 
     /// Returns the socket passed to `accept`, if it is simulated.
     pub(super) fn simulated_listener(&self, thread: ThreadId, call: &Call) -> Option<SocketId> {
-        self.simulated(&self.duplicate_socket(self.threads[thread].process, call.arguments[0] as i32)?)
+        self.simulated_socket_id(&self.duplicate_socket(self.threads[thread].process, call.arguments[0] as i32)?)
     }
 
     /// Registers an accepted connection, and writes the peer's simulated address to the tracee.

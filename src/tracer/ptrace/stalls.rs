@@ -106,14 +106,14 @@ impl Nondeterminism {
     }
 
     /// Records that an operation was denied to a node.
-    pub(super) fn refused(&mut self, node: &str, what: &str) {
+    pub(super) fn record_refusal(&mut self, node: &str, what: &str) {
         let advice = self.advice("; if this matters, run it without --virtual-time");
         self.refused.insert(format!("{node} {what}{advice}"));
     }
 
     /// Records that a node made a system call that is not simulated. `remark` explains the consequence.
     /// Each remark becomes one note, which names only the first node and its calls.
-    pub(super) fn unsimulated(&mut self, node: &str, call: i64, remark: &'static str) {
+    pub(super) fn record_unsimulated(&mut self, node: &str, call: i64, remark: &'static str) {
         let (first_node, calls) = self.unsimulated.entry(remark).or_insert_with(|| (node.to_owned(), BTreeSet::new()));
         if first_node == node && calls.len() < MAX_NAMED_CALLS {
             calls.insert(syscalls::name(call));
@@ -306,7 +306,7 @@ impl Tracer {
     fn waits_for_output_room(&self, thread: ThreadId, call: BlockedCall) -> bool {
         let Thread { process, node, .. } = self.threads[thread];
         let Ok(Some(descriptor)) = self.processes[process].descriptor(call.first_argument as i32) else { return false };
-        if self.simulated(&descriptor).is_some() {
+        if self.simulated_socket_id(&descriptor).is_some() {
             return true;
         }
         if !matches!(call.number, libc::SYS_write | libc::SYS_writev) {

@@ -99,7 +99,7 @@ impl Tracer {
     pub(super) fn read_timer(&mut self, thread: ThreadId, descriptor: &OwnedFd) -> Option<u64> {
         let id = self.timer_of(descriptor)?;
         let node_time = self.node_time(self.threads[thread].node);
-        let expired = self.timers.take(id, node_time);
+        let expired = self.timers.take_expirations(id, node_time);
         if expired > 0 {
             disarm_real_timer(descriptor, id);
         }

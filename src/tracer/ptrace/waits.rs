@@ -91,7 +91,7 @@ impl Tracer {
         let [count, reads, writes, errors, _, mask_argument] = call.arguments;
         let count = (count as usize).min(MAX_SELECTED);
         let process = &self.processes[self.threads[thread].process];
-        let due = self.timeout_of(thread, call)?;
+        let due = self.select_deadline(thread, call)?;
         // The last argument of `pselect6` points to a struct that starts with the address of the signal mask.
         let has_mask = call.number == libc::SYS_pselect6 && mask_argument != 0;
         let mask_address = if has_mask { process.memory.read_u64(mask_argument)? } else { 0 };
@@ -149,7 +149,7 @@ impl Tracer {
     }
 
     /// Returns the deadline of a `select` or `pselect6` call, if it has a timeout.
-    pub(super) fn timeout_of(&self, thread: ThreadId, call: &Call) -> io::Result<Option<Time>> {
+    pub(super) fn select_deadline(&self, thread: ThreadId, call: &Call) -> io::Result<Option<Time>> {
         let Thread { process, node, .. } = self.threads[thread];
         match call.arguments[SELECT_TIMEOUT_ARGUMENT] {
             0 => Ok(None),

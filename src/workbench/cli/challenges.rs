@@ -20,7 +20,7 @@ use run::{ChallengeRun, ChallengeRunner, NotRun};
 
 use super::options::{
     CheckTimeout, CommonArguments, ConfigFile, OUTPUT, OptionReader, Rejection, ReportFiles, TableArguments, change,
-    is_real_time,
+    resolve_real_time,
 };
 use super::output::{warn, wrap_message};
 use super::{Output, reject};
@@ -149,7 +149,7 @@ fn prepare(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), R
     if !plan.has_programs() {
         given.notes(&given.test).iter().for_each(warn);
     }
-    let real = is_real_time(&given, plan.has_programs());
+    let real = resolve_real_time(&given, plan.has_programs());
     if !real && plan.has_programs() {
         can_trace().map_err(Rejection::error)?;
     }

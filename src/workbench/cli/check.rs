@@ -24,7 +24,7 @@ use input::{HistorySource, STDIN};
 use recorded::RecordedRun;
 
 use super::output::warn;
-use super::stored_history::{HistoryError, prepared, unprepared};
+use super::stored_history::{HistoryError, parse_history, prepare_for_checker};
 use super::{Output, print_tested, reject};
 use crate::cli::options::help::{DURATIONS, workload_names, workloads};
 use crate::cli::options::{
@@ -262,7 +262,7 @@ impl<'a> CheckPlan<'a> {
             None => decoded(io::stdin())?,
         };
 
-        let parsed = unprepared(input)?;
+        let parsed = parse_history(input)?;
         let has_unread_times = history::has_unread_time(&parsed);
         let history = self.normalize(parsed, workload)?;
         Ok(LoadedHistory { workload, history, has_unread_times })
@@ -279,7 +279,7 @@ impl<'a> CheckPlan<'a> {
 
     /// Brings a parsed history into the form that the workload's checker reads, in the order that the user has chosen.
     fn normalize(&self, parsed: History, workload: WorkloadKind) -> Result<History, HistoryError> {
-        let mut history = prepared(parsed, workload)?;
+        let mut history = prepare_for_checker(parsed, workload)?;
         if self.arguments.order == Some(Order::Time) {
             history = history::by_time(&history).ok_or(HistoryError::NoTimes)?;
         }

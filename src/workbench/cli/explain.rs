@@ -219,7 +219,7 @@ fn to_json(findings: &Findings) -> serde_json::Result<String> {
 
     let mut entries = Vec::new();
     for explanation in &findings.explanations {
-        let minimal_test = if explanation.topic.is_cause() { findings.of_minimal_test.as_slice() } else { &[] };
+        let minimal_test = if explanation.topic.is_cause() { findings.minimal_test_finding.as_slice() } else { &[] };
         entries.push(Entry { explanation, minimal_test });
     }
     // Put causes last: scripts that predate the cause search expect the first entry to be an anomaly.

@@ -27,7 +27,7 @@ pub(super) use groups::{
 };
 pub(super) use known::KnownArgument;
 pub(super) use parse::parse;
-pub(super) use read::{clock_note, is_real_time, node_errors, options as read};
+pub(super) use read::{clock_note, node_errors, options as read, resolve_real_time};
 pub(super) use reader::OptionReader;
 pub(super) use table::TableArguments;
 pub(super) use typo::{did_you_mean, suggest_command};

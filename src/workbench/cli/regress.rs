@@ -23,7 +23,7 @@ use gossip_gloomers_simulator::runner::{TestConfig, virtual_time_obstacle};
 
 use super::options::{
     CheckTimeout, CommonArguments, ConfigFile, KnownArgument, OptionReader, Rejection, ReportFiles, TableArguments,
-    change, is_real_time, node_errors, with_default_in_steps,
+    change, node_errors, resolve_real_time, with_default_in_steps,
 };
 use super::output::warn;
 use super::{Output, print_tested, reject};
@@ -84,7 +84,7 @@ fn read(arguments: &RegressArguments) -> Result<RegressOptions, Rejection> {
     reader.check()?;
 
     // The choice of the clock depends on the other options, so it comes after they have been read.
-    given.test.virtual_time = !is_real_time(&given, given.test.has_programs());
+    given.test.virtual_time = !resolve_real_time(&given, given.test.has_programs());
     let jobs = match given_jobs {
         Some(jobs) => usize::from(jobs),
         None if given.test.virtual_time => default_threads(),

@@ -62,9 +62,9 @@ pub(super) fn history_file(path: PathBuf) -> PathBuf {
 /// Reads a history and checks that its operations belong to the workload.
 pub(super) fn history(file: &Path, workload: WorkloadKind) -> Result<History, HistoryError> {
     let text = open(file)?;
-    let history = unprepared(text)?;
+    let history = parse_history(text)?;
     // A minimal test may need no operation at all.
-    if history.client_ops().next().is_none() { Ok(history) } else { prepared(history, workload) }
+    if history.client_ops().next().is_none() { Ok(history) } else { prepare_for_checker(history, workload) }
 }
 
 /// Reads the history of the run in `folder` together with the operations after it, if the run has kept them.
@@ -74,11 +74,11 @@ pub(super) fn whole_history(folder: &Path, setting: &RunInfo) -> Result<Option<H
 }
 
 /// Parses a history without regard to its workload.
-pub(super) fn unprepared(text: Box<dyn BufRead>) -> Result<History, HistoryError> {
+pub(super) fn parse_history(text: Box<dyn BufRead>) -> Result<History, HistoryError> {
     history::read(text).map_err(|error| HistoryError::Malformed(error.to_string()))
 }
 
 /// Checks that the operations belong to the workload, and brings them into the form that its checker reads.
-pub(super) fn prepared(history: History, workload: WorkloadKind) -> Result<History, HistoryError> {
+pub(super) fn prepare_for_checker(history: History, workload: WorkloadKind) -> Result<History, HistoryError> {
     shape::prepared(workload, history).map_err(|error| HistoryError::Mismatch(error.to_string()))
 }

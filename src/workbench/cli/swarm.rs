@@ -28,7 +28,7 @@ use progress::SwarmProgress;
 use super::options::help::{DURATIONS, workload_names, workloads};
 use super::options::{
     ChallengeArgument, CheckTimeout, CommonArguments, ConfigFile, KnownArgument, OptionReader, Rejection, ReportFiles,
-    TableArguments, WithChallenge, change, clock_note, is_real_time, node_errors, with_default_in_steps,
+    TableArguments, WithChallenge, change, clock_note, node_errors, resolve_real_time, with_default_in_steps,
 };
 use super::output::warn;
 use super::{LABEL_WIDTH, Output, reject};
@@ -312,7 +312,7 @@ fn validate(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
     let seeds = SeedSelection::read(selection, &mut reader);
     reader.check()?;
 
-    let is_real = is_real_time(&tests.overrides, tests.overrides.test.has_programs());
+    let is_real = resolve_real_time(&tests.overrides, tests.overrides.test.has_programs());
     reader.add_errors(tests.node_errors(is_real));
     reader.check()?;
 

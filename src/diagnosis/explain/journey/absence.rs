@@ -96,7 +96,7 @@ impl<'a> Journey<'a> {
 
         // A message of another type may have carried the value in a form that we cannot recognize.
         let known_types: Vec<_> = self.carriers_to(node).map(MessageRecord::kind).collect();
-        if evidence.has_other_messages(node, since_us, &known_types) {
+        if evidence.has_untraceable_messages(node, since_us, &known_types) {
             let is_visible = !self.carriers.is_empty();
             return StepFact::OtherMessages { node: node.to_owned(), since_us, is_visible }.step();
         }

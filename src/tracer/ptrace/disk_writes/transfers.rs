@@ -58,7 +58,7 @@ impl Tracer {
     /// that the source has.
     pub(in crate::ptrace) fn transfer_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let (source, target) = source_and_target(call);
-        if let Some(failure) = self.failed_read_of(thread, source.fd)? {
+        if let Some(failure) = self.apply_read_fault_to(thread, source.fd)? {
             return Ok(failure);
         }
 

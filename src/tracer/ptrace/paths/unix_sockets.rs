@@ -67,7 +67,7 @@ impl Tracer {
         follow_up: Option<FollowUp>,
     ) -> io::Result<()> {
         let Some(real_path) = &socket.redirect else {
-            self.follow_up(thread, follow_up);
+            self.pass_with_follow_up(thread, follow_up);
             return Ok(());
         };
 

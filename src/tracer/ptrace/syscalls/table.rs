@@ -114,15 +114,15 @@ pub(super) static TABLE: &[(&str, &[Syscall])] = &[
     ]),
     ("Reading, writing and syncing", &[
         call("read", 0, 63, &[Fd, Received, Long]).handled(Tracer::read_call)
-            .after(&[Tracer::failed_read, Tracer::netlink_call]).paced(),
-        call("readv", 19, 65, &[Fd, ReceivedParts, Int]).handled(Tracer::read_call).after(&[Tracer::failed_read])
+            .after(&[Tracer::apply_read_fault, Tracer::netlink_call]).paced(),
+        call("readv", 19, 65, &[Fd, ReceivedParts, Int]).handled(Tracer::read_call).after(&[Tracer::apply_read_fault])
             .paced(),
         call("pread64", 17, 67, &[Fd, Received, Long, Long]).handled(Tracer::read_at_call)
-            .after(&[Tracer::failed_read]).paced(),
+            .after(&[Tracer::apply_read_fault]).paced(),
         call("preadv", 295, 69, &[Fd, ReceivedParts, Int, Long]).handled(Tracer::read_at_call)
-            .after(&[Tracer::failed_read]),
+            .after(&[Tracer::apply_read_fault]),
         call("preadv2", 327, 286, &[Fd, ReceivedParts, Int, Long, Long, Hex]).handled(Tracer::read_at_call)
-            .after(&[Tracer::failed_read]),
+            .after(&[Tracer::apply_read_fault]),
         call("write", 1, 64, &[Fd, Sent, Long]).handled(Tracer::send_call).after(&[Tracer::netlink_call]).paced()
             .trap(UNLESS_OUTPUT).remark("Writes to stdout and stderr are trapped only if the test needs to see them."),
         call("writev", 20, 66, &[Fd, SentParts, Int]).handled(Tracer::send_call).paced(),
@@ -260,14 +260,14 @@ pub(super) static TABLE: &[(&str, &[Syscall])] = &[
         call("restart_syscall", 219, 128, &[]).handled(Tracer::on_restart),
     ]),
     ("Clocks, timers and randomness", &[
-        call("clock_gettime", 228, 113, &[Clock, TimeOut]).handled(Tracer::clock_call).after(&[Tracer::unknown_clock]),
+        call("clock_gettime", 228, 113, &[Clock, TimeOut]).handled(Tracer::clock_call).after(&[Tracer::refuse_unknown_clock]),
         call("gettimeofday", 96, 169, &[Hex, Hex]).handled(Tracer::clock_call),
         call("time", 201, NONE, &[Hex]).handled(Tracer::clock_call),
         call("times", 100, 153, &[Hex]).handled(Tracer::clock_call),
         call("getrusage", 98, 165, &[Int, Hex]).handled(Tracer::clock_call),
         call("sysinfo", 99, 179, &[Hex]).handled(Tracer::clock_call),
         call("clock_getres", 229, 114, &[Clock, TimeOut]).handled(Tracer::on_clock_resolution).trap(CPU_CLOCK)
-            .after(&[Tracer::unknown_clock]).remark("It is trapped if the clock belongs to a process or a thread."),
+            .after(&[Tracer::refuse_unknown_clock]).remark("It is trapped if the clock belongs to a process or a thread."),
         call("adjtimex", 159, 171, &[Hex]).handled(Tracer::adjust_call),
         call("clock_adjtime", 305, 266, &[Clock, Hex]).handled(Tracer::adjust_call),
         call("clock_settime", 227, 112, &[Clock, Time]).fails(libc::EPERM, UNPRIVILEGED),

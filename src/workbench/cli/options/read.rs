@@ -184,7 +184,7 @@ pub(in crate::cli) fn clock_note(config: &TestConfig) -> Option<String> {
 ///
 /// If the user has not chosen a clock and this machine cannot run programs in virtual time, prints a warning to stderr
 /// and falls back to real time.
-pub(in crate::cli) fn is_real_time(given: &Overrides, has_programs: bool) -> bool {
+pub(in crate::cli) fn resolve_real_time(given: &Overrides, has_programs: bool) -> bool {
     let has_chosen_clock = given.has("virtual-time") || given.has("real");
     // A server needs its own host, which exists only in virtual time.
     let is_server = matches!(given.test.subject, NodeSource::Server(_));

@@ -49,7 +49,7 @@ pub(super) fn report_error(
 /// Replays a test, and describes the places in the program's source code that relate to the `error`.
 fn find_source_places(config: &TestConfig, error: &TestError) -> Vec<String> {
     let _activity = Activity::begin("replaying the test to find source lines");
-    Locations::of_error(config, error).lines().collect()
+    Locations::of_failed_start(config, error).lines().collect()
 }
 
 /// Returns the lines for the report files: the stderr output of the node at fault, and the `places` in its source code.
