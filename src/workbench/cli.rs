@@ -40,11 +40,8 @@ use crate::cli::options::{
 };
 use crate::cli::output::{HANGING_INDENT, ReportWriter, warn, wrap_message};
 use crate::exit_status::{BAD_ARGUMENTS, BROKEN, INTERRUPTED, VALID};
-use crate::report::screen::Screen;
+use crate::report::screen::{LABEL_WIDTH, Screen};
 use crate::report::store::ROOT;
-
-/// The width of the label column in lines such as `seed            1`.
-const LABEL_WIDTH: usize = 16;
 
 /// The examples that both `-h` and `--help` show.
 const FIRST_EXAMPLES: &str = "

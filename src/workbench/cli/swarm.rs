@@ -31,9 +31,10 @@ use super::options::{
     TableArguments, WithChallenge, change, clock_note, node_errors, resolve_real_time, with_default_in_steps,
 };
 use super::output::warn;
-use super::{LABEL_WIDTH, Output, reject};
+use super::{Output, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED};
 use crate::report::challenges::Challenge;
+use crate::report::screen::LABEL_WIDTH;
 use crate::swarm::{
     DEFAULT_SEEDS, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmGenerator, SwarmPhase, SwarmReport,
     print_command_on_panic,

@@ -16,13 +16,13 @@ use gossip_gloomers_simulator::runner::NodeSource;
 
 use super::options::{self, TestArguments, TestOptions};
 use super::output::warn;
-use super::{LABEL_WIDTH, Output, phases, print_tested, reject, supervisor};
+use super::{Output, phases, print_tested, reject, supervisor};
 use crate::exit_status::{BROKEN, INTERRUPTED, NONDETERMINISTIC, VALID};
 use crate::report::junit::{self, Suite};
 use crate::report::markdown::RunSummary;
 use crate::report::no_verdict::WRITE_ERROR_INDENT;
 use crate::report::run_report::RunReport;
-use crate::report::screen::{Color, Screen};
+use crate::report::screen::{Color, LABEL_WIDTH, Screen};
 use crate::report::store::RunFolder;
 use crate::report::{computing, json_lines, render};
 

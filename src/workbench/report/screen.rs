@@ -5,6 +5,9 @@ use std::path::Path;
 
 use gossip_gloomers_checker::quote::one_line;
 
+/// The width of the label column in lines such as `seed            1`.
+pub const LABEL_WIDTH: usize = 16;
+
 /// The column at which text wraps in a file, in a pipe, and on a terminal that is wider than this.
 const MAX_WIDTH: usize = 120;
 

@@ -11,7 +11,7 @@ use gossip_gloomers_simulator::network::Muted;
 use gossip_gloomers_simulator::runner::{Convergence, EffectiveFault, ExtendedResults, LatenessMs, Throughput};
 
 use crate::report::challenges::Challenge;
-use crate::report::screen::{Color, Screen};
+use crate::report::screen::{Color, LABEL_WIDTH, Screen};
 
 /// The information in a summary that does not come from the checkers.
 #[derive(Debug, Clone, Default)]
@@ -68,8 +68,6 @@ impl Footer {
     }
 }
 
-/// The width of the label column.
-const LABEL_WIDTH: usize = 16;
 /// The indentation of the continuation lines of an alarm.
 const ALARM_INDENT: usize = 4;
 

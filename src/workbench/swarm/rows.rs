@@ -6,10 +6,7 @@ use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_diagnosis::explain::text::INDENT;
 
 use crate::report::markdown;
-use crate::report::screen::Screen;
-
-/// The width of the label column in the printed report.
-const LABEL_WIDTH: usize = 16;
+use crate::report::screen::{LABEL_WIDTH, Screen};
 
 /// Writes a label and its text. Long text wraps within the text column.
 pub(super) fn write_row(f: &mut fmt::Formatter<'_>, label: &str, text: impl fmt::Display) -> fmt::Result {

@@ -10,12 +10,12 @@ use gossip_gloomers_simulator::judge::FailureKind;
 use gossip_gloomers_simulator::regression::{RegressionResult, RegressionTest};
 use serde::Serialize;
 
+use crate::cli::Output;
 use crate::cli::options::ReportFiles;
-use crate::cli::{LABEL_WIDTH, Output};
 use crate::exit_status::{BROKEN, status_of};
 use crate::report::junit::{self, Case, CaseResult, FailureDetails, Suite};
 use crate::report::markdown;
-use crate::report::screen::Color;
+use crate::report::screen::{Color, LABEL_WIDTH};
 
 /// The combined outcome of the runs of one test.
 pub(super) struct RegressionOutcome {
