@@ -37,20 +37,27 @@ pub fn serve(parse: impl Fn(&[u8]) -> io::Result<Request<'_>>) -> io::Result<()>
         end += length;
 
         let mut start = 0;
-        while let Some(length) = memchr::memchr(b'\n', &input[start..end]) {
-            let request = parse(&input[start..start + length])?;
+        while let Some(line_length) = memchr::memchr(b'\n', &input[start..end]) {
+            let request = parse(&input[start..start + line_length])?;
             reply(&request, &mut output)?;
-            start += length + 1;
+            start += line_length + 1;
         }
+        // Keep an incomplete line for the next read.
         input.copy_within(start..end, 0);
         end -= start;
 
-        let mut written = 0;
-        while written < output.len() {
-            written += rustix::io::write(rustix::stdio::stdout(), &output[written..])?;
-        }
-        output.clear();
+        flush(&mut output)?;
     }
+}
+
+/// Writes all of `output` to stdout, and empties it.
+fn flush(output: &mut Vec<u8>) -> io::Result<()> {
+    let mut written = 0;
+    while written < output.len() {
+        written += rustix::io::write(rustix::stdio::stdout(), &output[written..])?;
+    }
+    output.clear();
+    Ok(())
 }
 
 fn reply(request: &Request<'_>, output: &mut Vec<u8>) -> io::Result<()> {

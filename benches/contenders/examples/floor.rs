@@ -75,7 +75,8 @@ impl Node {
             }
             b'r' => {
                 out.extend_from_slice(br#","messages":["#);
-                out.extend_from_slice(self.known.get(1..).unwrap_or_default());
+                let without_first_comma = self.known.get(1..).unwrap_or_default();
+                out.extend_from_slice(without_first_comma);
                 out.push(b']');
             }
             b'b' => self.insert(&field[r#","message":"#.len()..]),
@@ -90,12 +91,14 @@ impl Node {
         take(&mut body, b']').split(|byte| *byte == b',').for_each(|digits| self.insert(digits));
     }
 
+    /// Adds the integer with these decimal digits, unless it is known.
     fn insert(&mut self, digits: &[u8]) {
         let value = digits.iter().fold(0, |value, digit| value * 10 + usize::from(digit - b'0'));
         if value >= self.is_known.len() {
             self.is_known.resize(value + 1, false);
         }
-        if !std::mem::replace(&mut self.is_known[value], true) {
+        let was_known = std::mem::replace(&mut self.is_known[value], true);
+        if !was_known {
             self.known.push(b',');
             self.known.extend_from_slice(digits);
         }
@@ -133,7 +136,9 @@ fn wait_with_timer() -> io::Result<impl FnMut() -> io::Result<()>> {
     Ok(move || {
         while !is_closed {
             let mut events = [std::mem::MaybeUninit::uninit()];
-            let epoll::Event { flags, data, .. } = epoll::wait(&poll, &mut events, None)?.0[0];
+            // Without a timeout, a successful wait returns an event.
+            let (ready, _) = epoll::wait(&poll, &mut events, None)?;
+            let epoll::Event { flags, data, .. } = ready[0];
             if data.u64() == INPUT {
                 is_closed = flags.contains(EventFlags::HUP);
                 break;
@@ -171,11 +176,14 @@ fn serve_with_delay() -> io::Result<()> {
         let [input_source, _] = &sources;
         if !input_source.revents().is_empty() {
             let length = rustix::io::read(input, &mut buffer)?;
+            // Requests arrive whole, so only the empty read at the end of the input lacks a final newline.
             let Some(lines) = buffer[..length].strip_suffix(b"\n") else { return Ok(()) };
             for line in lines.split(|byte| *byte == b'\n') {
                 node.reply(line);
             }
-            waiting.push_back((now() + DELAY, std::mem::take(&mut node.out)));
+            let due = now() + DELAY;
+            let replies = std::mem::take(&mut node.out);
+            waiting.push_back((due, replies));
         }
 
         while let Some((_, replies)) = waiting.front().filter(|(due, _)| *due <= now()) {
@@ -188,11 +196,8 @@ fn serve_with_delay() -> io::Result<()> {
         let next = waiting.front().map_or(NEVER, |(due, _)| *due);
         if next != timer_deadline {
             timer_deadline = next;
-            time::timerfd_settime(
-                &timer,
-                TimerfdTimerFlags::ABSTIME,
-                &Itimerspec { it_interval: NEVER, it_value: next },
-            )?;
+            let one_shot = Itimerspec { it_interval: NEVER, it_value: next };
+            time::timerfd_settime(&timer, TimerfdTimerFlags::ABSTIME, &one_shot)?;
         }
     }
 }
@@ -222,9 +227,9 @@ fn serve(mut wait: impl FnMut() -> io::Result<()>) -> io::Result<()> {
         end += length;
 
         let mut start = 0;
-        while let Some(length) = memchr(b'\n', &buffer[start..end]) {
-            node.reply(&buffer[start..start + length]);
-            start += length + 1;
+        while let Some(line_length) = memchr(b'\n', &buffer[start..end]) {
+            node.reply(&buffer[start..start + line_length]);
+            start += line_length + 1;
             if node.out.len() > PIPE_CAPACITY {
                 node.flush()?;
             }

@@ -13,6 +13,8 @@ struct Add {
     delta: i64,
 }
 
+const CREATE_IF_MISSING: bool = true;
+
 struct Counter;
 
 #[async_trait]
@@ -25,8 +27,11 @@ impl Node for Counter {
         let store = seq_kv(runtime.clone());
         let (_, mut calls) = Context::new();
         loop {
+            // A failed read counts as a missing key. If the total is not zero, the swap fails and the loop retries.
             let old: i64 = store.get(calls.spawn_ctx(), "total".to_owned()).await.unwrap_or(0);
-            if store.cas(calls.spawn_ctx(), "total".to_owned(), old, old + delta, true).await.is_ok() {
+            let swapped =
+                store.cas(calls.spawn_ctx(), "total".to_owned(), old, old + delta, CREATE_IF_MISSING).await.is_ok();
+            if swapped {
                 return runtime.reply_ok(request).await;
             }
         }

@@ -74,7 +74,6 @@ impl<'a> Request<'a> {
 /// Waits for stdin, and then reads, parses and answers chunks of lines until the pipe is empty.
 fn main() -> io::Result<()> {
     let input = rustix::stdio::stdin();
-    let output = rustix::stdio::stdout();
     fcntl_setfl(input, fcntl_getfl(input)? | OFlags::NONBLOCK)?;
     let mut poll = Poll::new()?;
     let mut events = Events::with_capacity(1);
@@ -98,29 +97,36 @@ fn main() -> io::Result<()> {
 
             let end = pending + length;
             let mut start = 0;
-            while let Some(length) = memchr(b'\n', &buffer[start..end]) {
-                let line = &mut buffer[start..start + length + INPUT_PADDING];
+            while let Some(line_length) = memchr(b'\n', &buffer[start..end]) {
+                let line = &mut buffer[start..start + line_length + INPUT_PADDING];
                 // `reset` keeps the tape's memory, but ends its borrow of the line.
                 let mut nodes = mem::replace(&mut tape, Tape(Vec::new())).reset();
-                simd_json::fill_tape_padded(line, length, &mut buffers, &mut nodes).map_err(io::Error::other)?;
+                simd_json::fill_tape_padded(line, line_length, &mut buffers, &mut nodes).map_err(io::Error::other)?;
                 Request::read(&nodes.0).write_reply(&mut out)?;
                 tape = nodes.reset();
-                start += length + 1;
+                start += line_length + 1;
             }
             // Keep an incomplete line for the next read.
             buffer.copy_within(start..end, 0);
             pending = end - start;
 
-            let mut written = 0;
-            while written < out.len() {
-                written += rustix::io::write(output, &out[written..])?;
-            }
-            out.clear();
+            flush(&mut out)?;
 
             // After a hangup, no further event comes, so the input must be read to its end.
-            if length < SHORT_READ && !closed {
+            let is_pipe_empty = length < SHORT_READ;
+            if is_pipe_empty && !closed {
                 break;
             }
         }
     }
+}
+
+/// Writes all of `out` to stdout, and empties it.
+fn flush(out: &mut Vec<u8>) -> io::Result<()> {
+    let mut written = 0;
+    while written < out.len() {
+        written += rustix::io::write(rustix::stdio::stdout(), &out[written..])?;
+    }
+    out.clear();
+    Ok(())
 }

@@ -28,8 +28,10 @@ struct Body<'a> {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> io::Result<()> {
     // `tokio::io::stdin` would read on another thread.
-    let mut lines = BufReader::new(Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)?).lines();
+    let stdin = io::stdin().as_fd().try_clone_to_owned()?;
+    let mut lines = BufReader::new(Receiver::from_owned_fd(stdin)?).lines();
     while let Some(line) = lines.next_line().await? {
+        // The delay counts from here, so parsing and spawning do not add to it.
         let timer = tokio::time::sleep(DELAY);
         let Message { src, dest, body: Body { r#type: kind, msg_id, echo } } = serde_json::from_str(&line)?;
         let body = format!(r#"{{"type":"{kind}_ok","in_reply_to":{msg_id},"echo":"{echo}"}}"#);

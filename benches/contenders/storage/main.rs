@@ -22,6 +22,13 @@ const PER_COMMIT: u64 = 100;
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
+/// The number and the total length of the records in a store.
+#[derive(Debug, PartialEq)]
+struct RecordTotals {
+    count: u64,
+    bytes: usize,
+}
+
 /// A store of records with consecutive indices.
 trait Store: Sized {
     const NAME: &'static str;
@@ -29,7 +36,7 @@ trait Store: Sized {
     /// Durably appends `count` records, starting at index `first`.
     fn commit(&mut self, first: u64, count: u64) -> Outcome<()>;
     /// Reads all records in `folder`, and returns their count and total length.
-    fn recover(folder: &Path) -> Outcome<(u64, usize)>;
+    fn recover(folder: &Path) -> Outcome<RecordTotals>;
 }
 
 struct Ours(Storage);
@@ -47,9 +54,15 @@ impl Store for Ours {
         Ok(self.0.commit(&mut batch)?)
     }
 
-    fn recover(folder: &Path) -> Outcome<(u64, usize)> {
+    fn recover(folder: &Path) -> Outcome<RecordTotals> {
         let (_, stored) = Storage::open(folder)?;
-        Ok(stored.records().fold((0, 0), |(count, bytes), record| (count + 1, bytes + record.len())))
+        let mut count = 0;
+        let mut bytes = 0;
+        for record in stored.records() {
+            count += 1;
+            bytes += record.len();
+        }
+        Ok(RecordTotals { count, bytes })
     }
 }
 
@@ -75,7 +88,7 @@ impl Store for Redb {
         Ok(transaction.commit()?)
     }
 
-    fn recover(folder: &Path) -> Outcome<(u64, usize)> {
+    fn recover(folder: &Path) -> Outcome<RecordTotals> {
         let database = redb::Database::open(folder.join("redb"))?;
         let transaction = database.begin_read()?;
         let mut count = 0;
@@ -84,7 +97,7 @@ impl Store for Redb {
             count += 1;
             bytes += record?.1.value().len();
         }
-        Ok((count, bytes))
+        Ok(RecordTotals { count, bytes })
     }
 }
 
@@ -108,7 +121,7 @@ impl Store for Fjall {
         Ok(self.0.persist(PersistMode::SyncData)?)
     }
 
-    fn recover(folder: &Path) -> Outcome<(u64, usize)> {
+    fn recover(folder: &Path) -> Outcome<RecordTotals> {
         let Self(_database, records) = Self::open(folder)?;
         let mut count = 0;
         let mut bytes = 0;
@@ -116,43 +129,38 @@ impl Store for Fjall {
             count += 1;
             bytes += record.value()?.len();
         }
-        Ok((count, bytes))
+        Ok(RecordTotals { count, bytes })
     }
 }
 
-/// Returns how long `work` takes.
+/// Returns the result of `work`, and how long it took.
 #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
-fn timed(work: impl FnOnce() -> Outcome<()>) -> Outcome<Duration> {
+fn timed<T>(work: impl FnOnce() -> Outcome<T>) -> Outcome<(T, Duration)> {
     let start = Instant::now();
-    work()?;
-    Ok(start.elapsed())
+    let result = work()?;
+    Ok((result, start.elapsed()))
+}
+
+/// Calls `commit` with each number below `count`, and returns the mean time of a call in microseconds.
+fn time_commits(count: u64, commit: impl FnMut(u64) -> Outcome<()>) -> Outcome<f64> {
+    let ((), elapsed) = timed(|| (0..count).try_for_each(commit))?;
+    Ok(elapsed.as_secs_f64() * 1e6 / f64::from(u32::try_from(count)?))
 }
 
 /// Times the three tasks on a new store, and prints its row of the table.
 fn measure<S: Store>() -> Outcome<()> {
     let folder = tempfile::tempdir()?;
     let mut store = S::open(folder.path())?;
-    let small = timed(|| (0..SMALL_COMMITS).try_for_each(|number| store.commit(number, 1)))?;
-    let large = timed(|| {
-        (0..LARGE_COMMITS).try_for_each(|number| store.commit(SMALL_COMMITS + number * PER_COMMIT, PER_COMMIT))
-    })?;
+    let small_us = time_commits(SMALL_COMMITS, |number| store.commit(number, 1))?;
+    let large_us = time_commits(LARGE_COMMITS, |number| store.commit(SMALL_COMMITS + number * PER_COMMIT, PER_COMMIT))?;
     drop(store);
 
-    let mut found = (0, 0);
-    let recovery = timed(|| {
-        found = S::recover(folder.path())?;
-        Ok(())
-    })?;
-    let expected = SMALL_COMMITS + LARGE_COMMITS * PER_COMMIT;
-    assert_eq!(found, (expected, usize::try_from(expected)? * RECORD.len()));
+    let (found, recovery) = timed(|| S::recover(folder.path()))?;
+    let count = SMALL_COMMITS + LARGE_COMMITS * PER_COMMIT;
+    let bytes = usize::try_from(count)? * RECORD.len();
+    assert_eq!(found, RecordTotals { count, bytes });
 
-    println!(
-        "| {} | {:.0} | {:.0} | {:.2} |",
-        S::NAME,
-        small.as_secs_f64() * 1e6 / f64::from(u32::try_from(SMALL_COMMITS)?),
-        large.as_secs_f64() * 1e6 / f64::from(u32::try_from(LARGE_COMMITS)?),
-        recovery.as_secs_f64(),
-    );
+    println!("| {} | {small_us:.0} | {large_us:.0} | {:.2} |", S::NAME, recovery.as_secs_f64());
     Ok(())
 }
 
