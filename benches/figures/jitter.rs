@@ -47,23 +47,18 @@ pub(crate) fn jitter() -> Result<String, Error> {
 
 /// Returns a table of the share of values that meet each `--max-staleness`.
 pub(crate) fn punctuality() -> Result<String, Error> {
-    let mut table = Table::new(&[
-        "`--max-staleness`",
-        "quiet, held",
-        "quiet, free",
-        "busy, held",
-        "busy, free",
-        "overloaded, held",
-        "overloaded, free",
-    ]);
-    // Skip the first limit, zero, which cannot be met.
-    for limit in &MAX_STALENESS_MS[1..] {
-        let mut cells = vec![label(*limit)];
-        for jitter in JITTERS.into_iter().filter(|jitter| *jitter != "none") {
-            for delivery in DELIVERIES {
-                let options = format!("{BASE} --jitter {jitter} --delivery {delivery} -- --max-staleness {limit}ms");
-                cells.push(share_in_time(&measure(&options, FEWER_SEEDS)?, *limit));
-            }
+    let columns: Vec<_> = settings().filter(|(jitter, _)| *jitter != "none").collect();
+    let mut headers = vec!["`--max-staleness`".to_owned()];
+    headers.extend(columns.iter().map(|(jitter, delivery)| format!("{jitter}, {delivery}")));
+    let mut table = Table::new(&headers);
+
+    // A limit of zero cannot be met.
+    for limit in MAX_STALENESS_MS.into_iter().filter(|limit| *limit > 0) {
+        let mut cells = vec![label(limit)];
+        for (jitter, delivery) in &columns {
+            let options = format!("{BASE} --jitter {jitter} --delivery {delivery} -- --max-staleness {limit}ms");
+            let runs = measure(&options, FEWER_SEEDS)?;
+            cells.push(share_in_time(&runs, limit));
         }
         table.row(cells);
     }
@@ -72,17 +67,13 @@ pub(crate) fn punctuality() -> Result<String, Error> {
 
 /// Formats the share of values that reached all nodes within the limit. The results list only the stalest values, so if
 /// every listed value is late, the share is an upper bound.
+#[expect(clippy::cast_precision_loss, reason = "the limits and the counts are small")]
 fn share_in_time(runs: &[Metrics], limit_ms: u64) -> String {
-    let limit_ms = f64::from(u32::try_from(limit_ms).unwrap_or(u32::MAX));
-    let mut late_values = 0.0;
-    let mut is_upper_bound = false;
-    for run in runs {
-        let late_in_run = run.stalest_ms.iter().filter(|latency_ms| **latency_ms > limit_ms).count();
-        late_values += f64::from(u32::try_from(late_in_run).unwrap_or(u32::MAX));
-        is_upper_bound |= late_in_run == run.stalest_ms.len();
-    }
+    let late_count = |run: &Metrics| run.stalest_ms.iter().filter(|latency_ms| **latency_ms > limit_ms as f64).count();
+    let late_share = total(runs, |run| late_count(run) as f64) / total(runs, |run| run.stable);
+    let percent = 100.0 * (1.0 - late_share);
 
-    let percent = 100.0 * (1.0 - late_values / total(runs, |run| run.stable));
+    let is_upper_bound = runs.iter().any(|run| late_count(run) == run.stalest_ms.len());
     let prefix = if is_upper_bound { "at most " } else { "" };
     format!("{prefix}{percent:.2} %")
 }

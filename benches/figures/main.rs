@@ -38,21 +38,9 @@ const PLOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/staleness.sv
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     // Cargo adds flags of its own.
-    let words = arguments.iter().map(String::as_str).filter(|argument| !argument.starts_with('-'));
+    let words: Vec<_> = arguments.iter().map(String::as_str).filter(|argument| !argument.starts_with('-')).collect();
 
-    let result = match words.collect::<Vec<_>>()[..] {
-        [] => print(USAGE),
-        ["all"] => update_all(),
-        ["staleness"] => staleness(None).and_then(|table| print(&table)),
-        ["staleness", path] => staleness(Some(path)).and_then(|table| print(&table)),
-        ["growth"] => growth::growth().and_then(|table| print(&table)),
-        ["faults"] => faults::faults().and_then(|table| print(&table)),
-        ["jitter"] => jitter::jitter().and_then(|table| print(&table)),
-        ["punctuality"] => jitter::punctuality().and_then(|table| print(&table)),
-        _ => Err(USAGE.into()),
-    };
-
-    match result {
+    match run_command(&words) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             writeln!(io::stderr(), "{error}").ok();
@@ -61,29 +49,46 @@ fn main() -> ExitCode {
     }
 }
 
+fn run_command(words: &[&str]) -> Result<(), Error> {
+    match words {
+        [] => print(USAGE),
+        ["all"] => update_all(),
+        ["staleness"] => print(&plot_staleness(PLOT)?),
+        ["staleness", path] => print(&plot_staleness(path)?),
+        ["growth"] => print(&growth::growth()?),
+        ["faults"] => print(&faults::faults()?),
+        ["jitter"] => print(&jitter::jitter()?),
+        ["punctuality"] => print(&jitter::punctuality()?),
+        _ => Err(USAGE.into()),
+    }
+}
+
 fn print(table: &str) -> Result<(), Error> {
     Ok(io::stdout().write_all(table.as_bytes())?)
 }
 
-fn staleness(plot: Option<&str>) -> Result<String, Error> {
+/// Measures the staleness, writes the plot to `path`, and returns the table.
+fn plot_staleness(path: &str) -> Result<String, Error> {
     let (table, points) = staleness::staleness()?;
-    plot::draw(&points, Path::new(plot.unwrap_or(PLOT)))?;
+    plot::draw(&points, Path::new(path))?;
     Ok(table)
 }
 
 /// Measures everything and updates `docs/results.md`.
 fn update_all() -> Result<(), Error> {
     let page = std::fs::read_to_string(PAGE).map_err(|error| format!("{PAGE}: {error}"))?;
-    let machine = format!(
-        "Measured on {}, on {} cores, {} {}.\n",
-        &tz::UtcDateTime::now()?.to_string()[.."YYYY-MM-DD".len()],
-        std::thread::available_parallelism()?,
-        if cfg!(target_os = "linux") { "Linux" } else { std::env::consts::OS },
-        std::env::consts::ARCH,
-    );
-    let page = page::replace(&page, "machine", &machine)?;
-    let page = page::replace(&page, "staleness", &staleness(None)?)?;
+    let page = page::replace(&page, "machine", &describe_machine()?)?;
+    let page = page::replace(&page, "staleness", &plot_staleness(PLOT)?)?;
     let page = page::replace(&page, "growth", &growth::growth()?)?;
     let page = page::replace(&page, "faults", &faults::faults()?)?;
     Ok(std::fs::write(PAGE, page)?)
+}
+
+/// Returns the line that says when and on what machine the figures were measured.
+fn describe_machine() -> Result<String, Error> {
+    let now = tz::UtcDateTime::now()?.to_string();
+    let date = &now[.."YYYY-MM-DD".len()];
+    let cores = std::thread::available_parallelism()?;
+    let system = if cfg!(target_os = "linux") { "Linux" } else { std::env::consts::OS };
+    Ok(format!("Measured on {date}, on {cores} cores, {system} {}.\n", std::env::consts::ARCH))
 }

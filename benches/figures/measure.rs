@@ -2,9 +2,7 @@
 //!
 //! To reproduce a run, pass the same options to `gloomers test`, along with `--virtual-time` and the seed.
 
-use std::fmt::Write as _;
-
-use gossip_gloomers::simulation::{Simulation, Value, Watch};
+use gossip_gloomers::simulation::{Report, Simulation, Value, Watch};
 
 /// The reason why a measurement failed.
 pub(crate) type Error = Box<dyn std::error::Error>;
@@ -47,34 +45,42 @@ fn measure_seed(options: &str, seed: u64) -> Result<Metrics, Error> {
     if !report.muted().is_empty() {
         return Err(format!("some nodes were muted: {:?}", report.muted()).into());
     }
+    collect_metrics(&report, &traffic)
+}
 
+/// Returns the metrics of a run. Fails if its results lack one of the figures.
+fn collect_metrics(report: &Report, traffic: &Traffic) -> Result<Metrics, Error> {
     let results = report.results();
     let workload_figure = |key| figure(results, &[Value::keyword("workload"), Value::keyword(key)]);
-    let latency =
+    let latency_quantile =
         |quantile| figure(results, &[Value::keyword("workload"), Value::keyword("stable-latencies"), quantile]);
-    let stalest = report.workload().get("worst-stale").and_then(Value::items).into_iter().flatten();
+    let operations = u32::try_from(report.history().invocation_count())?;
+
     Ok(Metrics {
         messages_per_op: figure(results, &["net", "servers", "msgs-per-op"].map(Value::keyword))?,
-        bytes_per_op: f64::from(traffic.bytes) / f64::from(u32::try_from(report.history().invocation_count())?),
+        bytes_per_op: f64::from(traffic.bytes) / f64::from(operations),
         longest_line_bytes: f64::from(traffic.longest),
-        median_ms: latency(Value::Float(0.5))?,
-        maximum_ms: latency(Value::Int(1))?,
-        stalest_ms: stalest.filter_map(|value| value.get("stable-latency")?.as_float()).collect(),
+        median_ms: latency_quantile(Value::Float(0.5))?,
+        maximum_ms: latency_quantile(Value::Int(1))?,
+        stalest_ms: stalest_latencies(report),
         stable: workload_figure("stable-count")?,
         lost: workload_figure("lost-count")?,
         never_read: workload_figure("never-read-count")?,
     })
 }
 
+/// Returns the stable latencies of the values that the results list as the stalest.
+fn stalest_latencies(report: &Report) -> Vec<f64> {
+    let Some(stalest) = report.workload().get("worst-stale").and_then(Value::items) else { return Vec::new() };
+    stalest.filter_map(|value| value.get("stable-latency")?.as_float()).collect()
+}
+
 /// Returns the number at a path of keys in the results.
 fn figure(results: &Value, path: &[Value]) -> Result<f64, Error> {
     let found = path.iter().try_fold(results, |map, key| map.entry(key)).and_then(Value::as_float);
     found.ok_or_else(|| {
-        let mut keys = String::new();
-        for key in path {
-            write!(keys, " {key}").ok();
-        }
-        format!("the results have no number at{keys}").into()
+        let keys: Vec<_> = path.iter().map(Value::to_string).collect();
+        format!("the results have no number at {}", keys.join(" ")).into()
     })
 }
 
@@ -92,16 +98,20 @@ impl Watch for Traffic {
 
     fn on_message(&mut self, line: &str) {
         let Some(line) = line.strip_prefix(":send ") else { return };
-        // IDs come before the body, and only client IDs start with `c`.
-        let before_first_client = line.split(r#"":"c"#).next().unwrap_or(line);
-        let is_between_servers = before_first_client.contains(r#""body":"#);
-        if is_between_servers {
+        if is_between_servers(line) {
             // Add the newline, which is sent but is not part of the reported line.
             let bytes = u32::try_from(line.len() + 1).unwrap_or(u32::MAX);
             self.bytes = self.bytes.saturating_add(bytes);
             self.longest = self.longest.max(bytes);
         }
     }
+}
+
+/// Returns whether neither the sender nor the receiver of a message is a client.
+fn is_between_servers(line: &str) -> bool {
+    // Both IDs come before the body, and only client IDs start with `c`.
+    let Some((envelope, _)) = line.split_once(r#""body":"#) else { return false };
+    !envelope.contains(r#"":"c"#)
 }
 
 /// Returns the mean over all runs.

@@ -10,7 +10,7 @@ pub(crate) struct Table {
 
 impl Table {
     /// Creates a table that has only a header.
-    pub(crate) fn new(headers: &[&str]) -> Self {
+    pub(crate) fn new(headers: &[impl ToString]) -> Self {
         Self { rows: vec![headers.iter().map(ToString::to_string).collect()] }
     }
 

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use plotters::coord::Shift;
+use plotters::coord::combinators::WithKeyPoints;
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
 
@@ -54,16 +55,43 @@ pub(crate) fn draw(points: &[Point], path: &Path) -> Result<(), Error> {
 
 /// Draws the axes, the limits, the marks and their labels.
 fn draw_chart(points: &[Point], area: &DrawingArea<SVGBackend<'_>, Shift>) -> Result<(), Error> {
-    let Axes { medians, messages } = Axes::covering(points);
+    let axes = Axes::covering(points);
+    let mut chart = draw_axes(&axes, area)?;
+
+    let limit_lines = LIMITS.map(|(x, y, _)| [(axes.medians.start, y), (x, y), (x, axes.messages.start)]);
+    let curve: Vec<_> = points.iter().filter(|point| point.max_staleness_ms.is_some()).map(position).collect();
+    chart.draw_series(limit_lines.map(|corners| PathElement::new(corners, LIMIT)))?;
+    chart.draw_series([PathElement::new(curve.clone(), OURS.stroke_width(2))])?;
+    draw_marks(&mut chart, points, &curve)?;
+
+    let to_pixels = |position: Position| {
+        let (x, y) = chart.backend_coord(&position);
+        (f64::from(x), f64::from(y))
+    };
+    for label in arrange_labels(marks(points), &curve, &limit_lines, to_pixels) {
+        label.draw(area)?;
+    }
+    Ok(())
+}
+
+type LogAxis = WithKeyPoints<LogCoord<f64>>;
+type LogChart<'area, 'svg> = ChartContext<'area, SVGBackend<'svg>, Cartesian2d<LogAxis, LogAxis>>;
+
+fn log_axis(range: &Range<f64>) -> LogAxis {
+    range.clone().log_scale().with_key_points(round_numbers(range.start, range.end))
+}
+
+/// Draws the caption, the axes and the grid, and returns the empty chart.
+fn draw_axes<'area, 'svg>(
+    axes: &Axes,
+    area: &'area DrawingArea<SVGBackend<'svg>, Shift>,
+) -> Result<LogChart<'area, 'svg>, Error> {
     let mut chart = ChartBuilder::on(area)
         .caption("Messages against latency: broadcast, 25 nodes, 100 ms, 100 operations a second", (FONT, 19))
         .margin(16)
         .x_label_area_size(48)
         .y_label_area_size(62)
-        .build_cartesian_2d(
-            medians.clone().log_scale().with_key_points(round_numbers(medians.start, medians.end)),
-            messages.clone().log_scale().with_key_points(round_numbers(messages.start, messages.end)),
-        )?;
+        .build_cartesian_2d(log_axis(&axes.medians), log_axis(&axes.messages))?;
     chart
         .configure_mesh()
         .bold_line_style(GRID)
@@ -75,23 +103,15 @@ fn draw_chart(points: &[Point], area: &DrawingArea<SVGBackend<'_>, Shift>) -> Re
         .x_label_formatter(&|x| format!("{x}"))
         .y_label_formatter(&|y| format!("{y}"))
         .draw()?;
+    Ok(chart)
+}
 
-    let limit_lines = LIMITS.map(|(x, y, _)| [(medians.start, y), (x, y), (x, messages.start)]);
-    let curve: Vec<_> = points.iter().filter(|point| point.max_staleness_ms.is_some()).map(position).collect();
+/// Marks the points of the curve, the default setting and the published results.
+fn draw_marks(chart: &mut LogChart<'_, '_>, points: &[Point], curve: &[Position]) -> Result<(), Error> {
     let defaults = points.iter().filter(|point| point.max_staleness_ms.is_none()).map(position);
-    chart.draw_series(limit_lines.map(|corners| PathElement::new(corners, LIMIT)))?;
-    chart.draw_series([PathElement::new(curve.clone(), OURS.stroke_width(2))])?;
     chart.draw_series(curve.iter().map(|center| Circle::new(*center, CURVE_RADIUS, OURS.filled())))?;
     chart.draw_series(defaults.map(|center| Circle::new(center, DEFAULT_RADIUS, DEFAULT.filled())))?;
     chart.draw_series(PUBLISHED.map(|(x, y, _)| Cross::new((x, y), PUBLISHED_RADIUS, OTHERS.stroke_width(2))))?;
-
-    let to_pixels = |position: Position| {
-        let (x, y) = chart.backend_coord(&position);
-        (f64::from(x), f64::from(y))
-    };
-    for label in arrange_labels(marks(points), &curve, &limit_lines, to_pixels) {
-        label.draw(area)?;
-    }
     Ok(())
 }
 
@@ -237,8 +257,11 @@ fn cover_line(corners: &[(f64, f64)]) -> Vec<Area> {
 
 /// Returns the axis ticks within the bounds: 1, 2 and 5 times each power of ten.
 fn round_numbers(from: f64, to: f64) -> Vec<f64> {
-    let ticks = (-3..6).flat_map(|power| ["1", "2", "5"].map(|digit| format!("{digit}e{power}")));
-    ticks.filter_map(|text| text.parse().ok()).filter(|number| (from..=to).contains(number)).collect()
+    const POWERS: Range<i32> = -3..6;
+    // Parsing yields the float that is closest to each decimal, so no label shows a rounding error.
+    let tick = |digit, power| format!("{digit}e{power}").parse().expect("the text is a float");
+    let ticks = POWERS.flat_map(|power| [1, 2, 5].map(|digit| tick(digit, power)));
+    ticks.filter(|number| (from..=to).contains(number)).collect()
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "the pixel coordinates are small")]
