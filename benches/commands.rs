@@ -9,6 +9,9 @@ use crate::programs;
 /// The ratio between the numbers of operations in the two histories of a case.
 pub(crate) const FACTOR: u32 = 10;
 
+/// The exit code of a command that succeeds.
+pub(crate) const SUCCESS: i32 = 0;
+
 /// A command is repeated until it has used this much CPU time, because the kernel reports that time in ticks.
 const MIN_TICKS: u32 = 30;
 
@@ -52,6 +55,7 @@ pub(crate) fn cpu_ms(mut commands: [Command; 2], expected_code: i32) -> [f64; 2]
     lowest
 }
 
+/// Repeats a command until the kernel's coarse ticks can measure it, and returns the mean CPU time of a run.
 fn mean_cpu_ms(command: &mut Command, expected_code: i32) -> f64 {
     let start = child_ticks();
     let mut runs = 0;
@@ -64,8 +68,14 @@ fn mean_cpu_ms(command: &mut Command, expected_code: i32) -> f64 {
 
 /// Returns the CPU time, in ticks, of all child processes that have exited.
 fn child_ticks() -> u32 {
+    // The fields are numbered as in proc(5).
+    const FIRST_AFTER_NAME: usize = 3;
+    const CUTIME: usize = 16;
+    const CSTIME: usize = 17;
+
     let stat = fs::read_to_string("/proc/self/stat").expect("Linux provides /proc/self/stat");
-    let (_, fields) = stat.rsplit_once(')').expect("the program's name is in parentheses");
-    // `cutime` and `cstime` are fields 16 and 17 in proc(5), and field 3 follows the name.
-    fields.split_whitespace().skip(13).take(2).map(|ticks| ticks.parse::<u32>().expect("ticks are integers")).sum()
+    let (_, after_name) = stat.rsplit_once(')').expect("the program's name is in parentheses");
+    let fields: Vec<_> = after_name.split_whitespace().collect();
+    let ticks = |field: usize| fields[field - FIRST_AFTER_NAME].parse::<u32>().expect("ticks are integers");
+    ticks(CUTIME) + ticks(CSTIME)
 }

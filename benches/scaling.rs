@@ -19,7 +19,7 @@ mod commands;
 #[expect(dead_code, reason = "this benchmark builds no node")]
 mod programs;
 
-use commands::{FACTOR, cpu_ms, run};
+use commands::{FACTOR, SUCCESS, cpu_ms, run};
 
 /// The options that all tests share.
 const COMMON_OPTIONS: &str = "--virtual-time --seed 1 --node-count 3 --concurrency 4n --experiments 0 --quiet";
@@ -105,31 +105,43 @@ fn command(gloomers: &Path, folder: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-/// Tests a case for `seconds` of virtual time, unless its stored run can be reused. Returns the folder that holds the
-/// store and a copy of the history, and the size of that history in bytes.
+/// Empties `folder`, and tests a case there for `seconds` of virtual time.
+fn run_test(gloomers: &Path, case: &Case, seconds: u32, folder: &Path) {
+    if folder.exists() {
+        fs::remove_dir_all(folder).expect("the previous run can be removed");
+    }
+    fs::create_dir_all(folder).expect("the target folder is writable");
+
+    let mut test = command(gloomers, folder, &["test"]);
+    test.args(COMMON_OPTIONS.split(' ')).args(case.checker_options());
+    test.args(["--rate", &case.rate.to_string(), "--time-limit", &seconds.to_string()]);
+    if let Some(program) = case.program {
+        test.arg("--bin").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(program));
+    }
+    run(&mut test, case.verdict_code());
+}
+
+/// A run that is ready to be checked and explained.
+struct PreparedRun {
+    /// The folder that holds the store and a copy of the history.
+    folder: PathBuf,
+    history_bytes: f64,
+}
+
+/// Tests a case for `seconds` of virtual time, unless its stored run can be reused, and copies its history.
 #[expect(clippy::cast_precision_loss, reason = "file sizes are far below 2^53")]
-fn stored_run(gloomers: &Path, case: &Case, seconds: u32, may_reuse: bool) -> (PathBuf, f64) {
+fn prepare_run(gloomers: &Path, case: &Case, seconds: u32, may_reuse: bool) -> PreparedRun {
     let name = format!("{}-{}", case.name().replace(' ', "-"), case.rate * seconds);
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("scaling").join(name);
     let history = folder.join("store/latest/history.edn");
-    if !(may_reuse && history.exists()) {
-        if folder.exists() {
-            fs::remove_dir_all(&folder).expect("the previous run can be removed");
-        }
-        fs::create_dir_all(&folder).expect("the target folder is writable");
-
-        let mut test = command(gloomers, &folder, &["test"]);
-        test.args(COMMON_OPTIONS.split(' ')).args(case.checker_options());
-        test.args(["--rate", &case.rate.to_string(), "--time-limit", &seconds.to_string()]);
-        if let Some(program) = case.program {
-            test.arg("--bin").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(program));
-        }
-        run(&mut test, case.verdict_code());
+    let is_reusable = may_reuse && history.exists();
+    if !is_reusable {
+        run_test(gloomers, case, seconds, &folder);
     }
 
     // Next to a journal, `gloomers check` would also explain the anomalies. A copy of the history measures the checker.
     let bytes = fs::copy(&history, folder.join("history.edn")).expect("the test stored its history");
-    (folder, bytes as f64)
+    PreparedRun { folder, history_bytes: bytes as f64 }
 }
 
 fn main() {
@@ -139,16 +151,22 @@ fn main() {
     println!("|---|---|--:|--:|--:|--:|--:|--:|");
 
     for case in CASES.iter().filter(|case| commands::is_selected(&case.name())) {
-        let (short, short_bytes) = stored_run(&gloomers, case, 1, may_reuse);
-        let (long, long_bytes) = stored_run(&gloomers, case, FACTOR, may_reuse);
-        let check_arguments = [vec!["check", "history.edn"], case.checker_options()].concat();
-        let check = compare_times(&gloomers, [&short, &long], &check_arguments, case.verdict_code());
-        let explain = compare_times(&gloomers, [&short, &long], &["explain"], 0);
-
-        let verdict = if case.program.is_some() { "invalid" } else { "valid" };
-        let history_ratio = long_bytes / short_bytes;
-        println!("| {} | {verdict} | {} | {history_ratio:.1} | {check} | {explain} |", case.name(), case.rate);
+        println!("{}", measure(&gloomers, case, may_reuse));
     }
+}
+
+/// Measures the short and the long run of a case, and returns the row of the table.
+fn measure(gloomers: &Path, case: &Case, may_reuse: bool) -> String {
+    let short = prepare_run(gloomers, case, 1, may_reuse);
+    let long = prepare_run(gloomers, case, FACTOR, may_reuse);
+    let folders = [short.folder.as_path(), long.folder.as_path()];
+    let check_arguments = [vec!["check", "history.edn"], case.checker_options()].concat();
+    let check = compare_times(gloomers, folders, &check_arguments, case.verdict_code());
+    let explain = compare_times(gloomers, folders, &["explain"], SUCCESS);
+
+    let verdict = if case.program.is_some() { "invalid" } else { "valid" };
+    let history_ratio = long.history_bytes / short.history_bytes;
+    format!("| {} | {verdict} | {} | {history_ratio:.1} | {check} | {explain} |", case.name(), case.rate)
 }
 
 /// Times a command in the folders of the short and the long run. Returns the cells for the times and their ratio.

@@ -56,6 +56,15 @@ impl Lists {
         Self { elements: vec![Vec::new(); ACTIVE_KEYS], active, has_stale_reads }
     }
 
+    /// Draws how many of the latest elements a transaction misses. Only a transaction of one step can be stale.
+    fn draw_missed_elements(&self, steps: &[Step], random: &mut Rng) -> usize {
+        if !self.has_stale_reads || steps.len() != 1 {
+            return 0;
+        }
+        let is_stale = random.usize(..STALE_INTERVAL) == 0;
+        if is_stale { MISSED_ELEMENTS } else { 0 }
+    }
+
     /// Draws a read or an append on an active key. Replaces the key after its last append.
     fn draw_step(&mut self, random: &mut Rng) -> Step {
         let active = &mut self.active[random.usize(..ACTIVE_KEYS)];
@@ -88,9 +97,7 @@ impl Database for Lists {
     }
 
     fn execute(&mut self, steps: Vec<Step>, random: &mut Rng) -> Entry {
-        let is_stale = self.has_stale_reads && steps.len() == 1 && random.usize(..STALE_INTERVAL) == 0;
-        let missed = if is_stale { MISSED_ELEMENTS } else { 0 };
-
+        let missed = self.draw_missed_elements(&steps, random);
         let mut results = Vec::new();
         for step in steps {
             match step {

@@ -115,9 +115,9 @@ impl Case {
         format!("{}, {} clients{timeouts}{stale}", self.workload(), self.clients)
     }
 
-    /// Generates the history with this many operations, and returns the path of its file.
-    fn write_history(&self, operations: u32) -> PathBuf {
-        let text = match self.data {
+    /// Returns the text of a history with this many operations.
+    fn generate_history(&self, operations: u32) -> String {
+        match self.data {
             Data::Register { timeout_percent } => {
                 let register = Register::new(timeout_percent);
                 let register = if self.is_stale { register.with_stale_read(operations) } else { register };
@@ -128,8 +128,12 @@ impl Case {
             Data::Lock => clients::history(Lock::default(), operations, self.clients),
             Data::Queue => clients::history(Queue::new(operations), operations, self.clients),
             Data::Bank => clients::history(Bank::default(), operations, self.clients),
-        };
+        }
+    }
 
+    /// Generates the history with this many operations, and returns the path of its file.
+    fn write_history(&self, operations: u32) -> PathBuf {
+        let text = self.generate_history(operations);
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("checkers");
         let name = self.name().replace([',', '%'], "").replace(' ', "-");
         let path = folder.join(format!("{name}-{operations}.edn"));
@@ -154,7 +158,7 @@ impl Case {
             self.assert_counterexample(self.check_command(gloomers, &long_history));
         }
 
-        let (verdict, exit_status) = if self.is_stale { ("invalid", 1) } else { ("valid", 0) };
+        let (verdict, exit_status) = if self.is_stale { ("invalid", 1) } else { ("valid", commands::SUCCESS) };
         let checks = [&short_history, &long_history].map(|history| self.check_command(gloomers, history));
         let [short_ms, long_ms] = commands::cpu_ms(checks, exit_status);
         let long_kib = peak_kib(self.check_command(gloomers, &long_history));

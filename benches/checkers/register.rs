@@ -49,6 +49,27 @@ impl Register {
     pub(crate) const fn with_stale_read(self, operations: u32) -> Self {
         Self { stale_write_at: Some(operations / 10), stale_read_after: Some(operations / 5 * 4), ..self }
     }
+
+    /// Draws whether a request times out.
+    fn draw_timeout(&self, request: Request, random: &mut Rng) -> bool {
+        // A write that timed out may take effect at any later time, which would make the stale read legal.
+        let may_time_out = !matches!(request, Request::Write(STALE));
+        may_time_out && random.usize(..100) < self.timeout_percent
+    }
+
+    fn is_legal(&self, request: Request) -> bool {
+        match request {
+            Request::Read | Request::Write(_) => true,
+            Request::Cas(from, _) => self.value == Some(from),
+        }
+    }
+
+    /// Makes a legal request take effect.
+    const fn apply(&mut self, request: Request) {
+        if let Request::Write(value) | Request::Cas(_, value) = request {
+            self.value = Some(value);
+        }
+    }
 }
 
 impl Database for Register {
@@ -68,22 +89,15 @@ impl Database for Register {
     }
 
     fn execute(&mut self, request: Request, random: &mut Rng) -> Entry {
-        let (is_legal, next_value) = match request {
-            Request::Read => (true, self.value),
-            Request::Write(value) => (true, Some(value)),
-            Request::Cas(from, to) => (self.value == Some(from), Some(to)),
-        };
-
-        // A write that timed out may take effect at any later time, which would make the stale read legal.
-        let may_time_out = !matches!(request, Request::Write(STALE));
-        if may_time_out && random.usize(..100) < self.timeout_percent {
-            let takes_effect = is_legal && random.bool();
+        let times_out = self.draw_timeout(request, random);
+        if times_out {
+            let takes_effect = self.is_legal(request) && random.bool();
             if takes_effect {
-                self.value = next_value;
+                self.apply(request);
             }
             return request.entry("info", None);
         }
-        if !is_legal {
+        if !self.is_legal(request) {
             return request.entry("fail", None);
         }
 
@@ -92,7 +106,7 @@ impl Database for Register {
             self.stale_read_after = None;
             return request.entry("ok", Some(STALE));
         }
-        self.value = next_value;
+        self.apply(request);
         request.entry("ok", self.value)
     }
 }
