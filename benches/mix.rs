@@ -41,8 +41,24 @@ pub(crate) struct Mix {
     pub(crate) role: Role,
     /// The time at which the first node started, in microseconds since the Unix epoch.
     pub(crate) started: u64,
-    /// The clock and the age of a message from the node under test. Without them, the peers acknowledge nothing.
-    pub(crate) heard: Option<(u64, u64)>,
+    /// The message from the node under test that the peers acknowledge, if any.
+    pub(crate) heard: Option<GossipStamp>,
+}
+
+/// The times in a gossip message, in microseconds.
+#[derive(Clone, Copy)]
+pub(crate) struct GossipStamp {
+    /// The sender's clock.
+    pub(crate) at: u64,
+    /// The time since the sender started.
+    pub(crate) age: u64,
+}
+
+impl GossipStamp {
+    /// Returns the time at which the sender started.
+    const fn incarnation(self) -> u64 {
+        self.at - self.age
+    }
 }
 
 impl Mix {
@@ -66,25 +82,24 @@ impl Mix {
 
     /// Returns a gossip message that asks for an immediate reply.
     pub(crate) fn ping(&self) -> String {
+        const ID_AFTER_INIT: u64 = 2;
+        const FIRST_FOLLOWER: u64 = 1;
         let sender = match self.role {
-            Role::Hub => 1,
+            Role::Hub => FIRST_FOLLOWER,
             Role::Follower => HUB,
         };
-        let at = self.incarnation(sender) + 1;
         let meta = Meta { age: 1, ..Meta::default() };
-        self.message(
-            2,
-            &format!("n{sender}"),
-            &format!(r#""type":"gossip","at":{at},"meta":"{meta}","follows":0,"answer":true"#),
-        )
+        let at = self.incarnation(sender) + meta.age;
+        let body = format!(r#""type":"gossip","at":{at},"meta":"{meta}","follows":0,"answer":true"#);
+        self.message(ID_AFTER_INIT, &format!("n{sender}"), &body)
     }
 
     pub(crate) fn broadcast(&self, cycle: u64) -> String {
-        self.broadcast_of(cycle, |value| value.to_string())
+        self.broadcast_with(cycle, |value| value.to_string())
     }
 
-    fn broadcast_of(&self, cycle: u64, text: fn(u64) -> String) -> String {
-        let value = text(cycle * VALUES_PER_CYCLE);
+    fn broadcast_with(&self, cycle: u64, to_json: fn(u64) -> String) -> String {
+        let value = to_json(cycle * VALUES_PER_CYCLE);
         // After `init`, which has ID 1, each cycle uses an even ID for its broadcast and an odd ID for its read.
         let id = 2 * cycle + 2;
         self.message(cycle, "c2", &format!(r#""type":"broadcast","message":{value},"msg_id":{id}"#))
@@ -96,33 +111,34 @@ impl Mix {
 
     /// Returns the gossip messages of a cycle.
     pub(crate) fn gossip(&self, cycle: u64) -> Vec<String> {
-        self.gossip_of(cycle, |value| value.to_string())
+        self.gossip_with(cycle, |value| value.to_string())
     }
 
-    /// Returns the gossip and then the broadcast of a cycle, with each value replaced by its JSON `text`.
-    pub(crate) fn writes(&self, cycle: u64, text: fn(u64) -> String) -> String {
-        self.gossip_of(cycle, text).concat() + &self.broadcast_of(cycle, text)
+    /// Returns the gossip and then the broadcast of a cycle, with each value replaced by the result of `to_json`.
+    pub(crate) fn writes(&self, cycle: u64, to_json: fn(u64) -> String) -> String {
+        self.gossip_with(cycle, to_json).concat() + &self.broadcast_with(cycle, to_json)
     }
 
-    fn gossip_of(&self, cycle: u64, text: fn(u64) -> String) -> Vec<String> {
+    /// Returns the gossip of a cycle. The hub hears from each origin, and a follower gets all values from the hub.
+    fn gossip_with(&self, cycle: u64, to_json: fn(u64) -> String) -> Vec<String> {
         match self.role {
-            Role::Hub => (1..=ORIGINS).map(|origin| self.gossip_from(origin, cycle, origin..=origin, text)).collect(),
-            Role::Follower => vec![self.gossip_from(HUB, cycle, 1..=ORIGINS, text)],
+            Role::Hub => {
+                (1..=ORIGINS).map(|origin| self.gossip_from(origin, cycle, origin..=origin, to_json)).collect()
+            }
+            Role::Follower => vec![self.gossip_from(HUB, cycle, 1..=ORIGINS, to_json)],
         }
     }
 
     /// Returns the message in which `sender` passes on the values that `origins` have received in a cycle.
-    fn gossip_from(&self, sender: u64, cycle: u64, origins: RangeInclusive<u64>, text: fn(u64) -> String) -> String {
+    fn gossip_from(&self, sender: u64, cycle: u64, origins: RangeInclusive<u64>, to_json: fn(u64) -> String) -> String {
         let meta = self.meta(sender, cycle, origins.clone());
         let at = self.incarnation(sender) + meta.age;
 
         let first_value = cycle * VALUES_PER_CYCLE;
-        let ops =
-            origins.flat_map(value_offsets).map(|offset| text(first_value + offset)).collect::<Vec<_>>().join(",");
-        // A list of integers travels inside a string.
-        let quote = if ops.contains('"') { "" } else { "\"" };
+        let values: Vec<_> = origins.flat_map(value_offsets).map(|offset| to_json(first_value + offset)).collect();
+        let ops = ops_field(&values);
         let follows = if sender == HUB { "" } else { r#","follows":0"# };
-        let body = format!(r#""type":"gossip","ops":{quote}[{ops}]{quote},"at":{at},"meta":"{meta}"{follows}"#);
+        let body = format!(r#""type":"gossip","ops":{ops},"at":{at},"meta":"{meta}"{follows}"#);
         self.message(cycle, &format!("n{sender}"), &body)
     }
 
@@ -136,14 +152,15 @@ impl Mix {
         });
 
         let earlier_values = cycle * VALUES_PER_CYCLE;
+        let ack = self.heard.map(|heard| Ack {
+            incarnation: relative(heard.incarnation()),
+            age: heard.age,
+            hold: 0,
+            have: earlier_values,
+        });
         Meta {
             age: (cycle + 1) * PERIOD,
-            ack: self.heard.map(|(at, age)| Ack {
-                incarnation: relative(at - age),
-                age,
-                hold: 0,
-                have: earlier_values,
-            }),
+            ack,
             log: Some([earlier_values, VALUES_PER_CYCLE]),
             stable: None,
             next: if sender == HUB { Some([PERIOD; 2]) } else { None },
@@ -161,4 +178,11 @@ impl Mix {
 /// Returns the one or two values that an origin receives in a cycle, relative to the cycle's first value.
 fn value_offsets(origin: u64) -> impl Iterator<Item = u64> {
     [origin, origin + ORIGINS].into_iter().filter(|offset| *offset < VALUES_PER_CYCLE)
+}
+
+/// Joins JSON integers or JSON strings into the `ops` of a gossip message. A list of integers travels inside a string.
+fn ops_field(values: &[String]) -> String {
+    let list = values.join(",");
+    let has_strings = list.contains('"');
+    if has_strings { format!("[{list}]") } else { format!(r#""[{list}]""#) }
 }

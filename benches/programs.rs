@@ -28,9 +28,9 @@ pub(crate) fn build(manifest: &str, folder: &str, profile: &str, arguments: &[&s
 
 /// Returns the folder that the option `--nodes=FOLDER` names, whose programs are measured instead of ours.
 pub(crate) fn given_folder() -> Option<PathBuf> {
-    let folder = std::env::args().find_map(|option| Some(PathBuf::from(option.strip_prefix("--nodes=")?)))?;
+    let folder = std::env::args().find_map(|option| option.strip_prefix("--nodes=").map(PathBuf::from))?;
     // Cargo runs a benchmark in the folder of its package, but users name paths from the root of the repository.
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().find(|folder| folder.join("Cargo.lock").exists());
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().find(|path| path.join("Cargo.lock").exists());
     Some(root.expect("the repository has a lock file").join(folder))
 }
 

@@ -27,11 +27,12 @@ pub(crate) fn is_installed() -> bool {
 
 /// Runs the program to completion, and returns its instruction count and its output.
 pub(crate) fn instructions(program: &Path, input: &str, feed: Feed) -> (u64, String) {
-    let report = Path::new(env!("CARGO_TARGET_TMPDIR")).join("callgrind");
+    let report_path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("callgrind");
     let mut command = Command::new("valgrind");
-    command.args(["--quiet", "--tool=callgrind"]).arg(format!("--callgrind-out-file={}", report.display()));
+    command.args(["--quiet", "--tool=callgrind"]).arg(format!("--callgrind-out-file={}", report_path.display()));
     let output = run(command.arg(program), input, feed);
-    let report = fs::read_to_string(&report).expect("callgrind writes a report");
+
+    let report = fs::read_to_string(&report_path).expect("callgrind writes a report");
     let total = report.lines().find_map(|line| line.strip_prefix("totals: ")).expect("the report has a totals line");
     (total.trim().parse().expect("a number of instructions"), output)
 }
@@ -64,16 +65,11 @@ fn run_after_cas(command: &mut Command, input: &str) -> String {
     let mut stdout = BufReader::new(process.stdout.take().expect("stdout is piped"));
 
     // The first two lines are `init` and the request that makes the node call lin-kv.
-    let (start, rest) = input.split_at(input.split_inclusive('\n').take(2).map(str::len).sum());
-    stdin.write_all(start.as_bytes()).expect("the node reads");
+    let opening_length = input.split_inclusive('\n').take(2).map(str::len).sum();
+    let (opening, rest) = input.split_at(opening_length);
+    stdin.write_all(opening.as_bytes()).expect("the node reads");
     let mut output = String::new();
-    let id = loop {
-        let line_start = output.len();
-        assert!(stdout.read_line(&mut output).expect("the node writes text") > 0, "the node must call lin-kv");
-        if let Some((_, id)) = output[line_start..].split_once(r#""type":"cas","msg_id":"#) {
-            break id.chars().take_while(char::is_ascii_digit).collect::<String>();
-        }
-    };
+    let id = wait_for_cas(&mut stdout, &mut output);
 
     let answer = format!(r#"{{"src":"lin-kv","dest":"n0","body":{{"type":"cas_ok","in_reply_to":{id}}}}}"#) + "\n";
     // Another thread writes, because the node stops reading when its stdout is full.
@@ -84,6 +80,23 @@ fn run_after_cas(command: &mut Command, input: &str) -> String {
     let status = process.wait().expect("the program exits");
     assert!(status.success(), "{command:?}: {status}");
     output
+}
+
+/// Appends the node's lines to `output` up to its first `cas` request, and returns the ID of that request.
+fn wait_for_cas(stdout: &mut impl BufRead, output: &mut String) -> String {
+    loop {
+        let line = receive_line(stdout, output).expect("the node must call lin-kv");
+        if let Some((_, after_key)) = line.split_once(r#""type":"cas","msg_id":"#) {
+            return after_key.chars().take_while(char::is_ascii_digit).collect();
+        }
+    }
+}
+
+/// Appends the node's next line to `output`. Returns that line, or `None` if the node has closed its stdout.
+fn receive_line<'a>(stdout: &mut impl BufRead, output: &'a mut String) -> Option<&'a str> {
+    let line_start = output.len();
+    let length = stdout.read_line(output).expect("the node writes text");
+    if length == 0 { None } else { Some(&output[line_start..]) }
 }
 
 /// Runs the command as [`Feed::WithSeqKv`] describes, and returns its output.
@@ -115,15 +128,14 @@ fn exchange_batch(requests: &[&str], stdin: &mut impl Write, stdout: &mut impl B
 
         // Each open request leads to a call or to a reply. On a slow machine, the node also retransmits some reads.
         let mut answers = Vec::new();
-        while answers.len() < open_requests {
-            let line_start = output.len();
-            let length = stdout.read_line(output).expect("the node writes text");
-            assert!(length > 0, "the node has exited");
-            match seq_kv::answer(&output[line_start..]) {
-                Some(answer) => answers.push(answer),
-                None => open_requests -= 1,
+        for _ in 0..open_requests {
+            let line = receive_line(stdout, output).expect("the node is still running");
+            if let Some(answer) = seq_kv::answer(line) {
+                answers.push(answer);
             }
         }
+        // A call leaves its request open, and a reply closes it.
+        open_requests = answers.len();
         input = answers.concat();
     }
 }

@@ -55,6 +55,11 @@ impl Case {
         Self { name, program, short, long, messages: count as u64, feed: Feed::Files, replies, limit: None }
     }
 
+    /// Returns the mean number of bytes that a measured message adds to the input.
+    pub(crate) fn bytes_per_message(&self) -> u64 {
+        self.long.len().saturating_sub(self.short.len()) as u64 / self.messages
+    }
+
     fn with_limit(self, limit: u64) -> Self {
         Self { limit: Some(limit), ..self }
     }
@@ -65,9 +70,8 @@ fn from_client(number: usize, body: impl Display) -> String {
 }
 
 fn init(nodes: usize) -> String {
-    let ids: Vec<_> = (0..nodes).map(|node| format!("n{node}")).collect();
-    let ids = format!("{ids:?}").replace(' ', "");
-    from_client(1, format_args!(r#""type":"init","node_id":"n0","node_ids":{ids}"#))
+    let ids = (0..nodes).map(|node| format!(r#""n{node}""#)).collect::<Vec<_>>().join(",");
+    from_client(1, format_args!(r#""type":"init","node_id":"n0","node_ids":[{ids}]"#))
 }
 
 fn broadcast(number: usize, value: usize) -> String {
@@ -77,16 +81,20 @@ fn broadcast(number: usize, value: usize) -> String {
 /// Returns a gossip message with 50 new operations from `n1`.
 fn gossip(number: usize) -> String {
     const OPERATIONS: u64 = 50;
-    let age = 1_000 * number as u64;
-    let first = OPERATIONS * (number - FIRST_ID) as u64 + 1;
-    // The offset gives all values the same number of digits.
-    let operations: Vec<_> = (first..first + OPERATIONS).map(|value| value + 1_000_000).collect();
-    let stamp = STARTED + age;
-    let list = format!("{operations:?}").replace(['[', ']', ' '], "");
+    const INTERVAL_MICROS: u64 = 1_000;
+    /// The offset gives all values the same number of digits.
+    const VALUE_OFFSET: u64 = 1_000_000;
 
+    let sent_before = OPERATIONS * (number - FIRST_ID) as u64;
+    let first = sent_before + 1;
+    let values: Vec<_> = (first..first + OPERATIONS).map(|sequence| (VALUE_OFFSET + sequence).to_string()).collect();
+    let list = values.join(",");
+
+    let age = INTERVAL_MICROS * number as u64;
+    let at = STARTED + age;
     let labels = vec![Label { node: 1, incarnation: 0, first, count: OPERATIONS }].into();
-    let meta = Meta { age, log: Some([first - 1, OPERATIONS]), labels, ..Meta::default() };
-    let body = format!(r#""type":"gossip","ops":"[{list}]","at":{stamp},"meta":"{meta}","follows":0"#);
+    let meta = Meta { age, log: Some([sent_before, OPERATIONS]), labels, ..Meta::default() };
+    let body = format!(r#""type":"gossip","ops":"[{list}]","at":{at},"meta":"{meta}","follows":0"#);
     format!(r#"{{"id":{number},"src":"n1","dest":"n0","body":{{{body}}}}}"#) + "\n"
 }
 
@@ -100,9 +108,12 @@ fn filled(count: usize) -> Vec<String> {
 /// Returns a case in which a node receives the gossip of challenge 3d.
 fn gossip_in_3d(name: &'static str, role: Role, cycles: usize) -> Case {
     let mix = Mix { role, started: STARTED, heard: None };
-    let cycle = |number| mix.gossip((number - FIRST_ID) as u64).concat();
-    let messages = (cycles * mix.gossip(0).len()) as u64;
-    Case { replies: 1, messages, ..Case::steady(name, BROADCAST, &[mix.init()], cycles, cycle) }
+    let cycle_lines = |number| mix.gossip((number - FIRST_ID) as u64).concat();
+    let per_cycle = Case::steady(name, BROADCAST, &[mix.init()], cycles, cycle_lines);
+
+    // The cost is reported per message, not per cycle. Only `init` gets a reply.
+    let messages_per_cycle = mix.gossip(0).len();
+    Case { messages: (cycles * messages_per_cycle) as u64, replies: 1, ..per_cycle }
 }
 
 fn echo(name: &'static str, program: &'static str) -> Case {

@@ -38,11 +38,7 @@ fn main() -> ExitCode {
     }
 
     if options.iter().any(|option| option == "--test") {
-        for case in &cases {
-            let output = callgrind::run(&mut Command::new(programs::node(case.program)), &case.long, case.feed);
-            check_replies(case, &output);
-            println!("{}: ok", case.name);
-        }
+        test_cases(&cases);
         return ExitCode::SUCCESS;
     }
 
@@ -51,6 +47,16 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     measure_cases(&cases)
+}
+
+/// Runs each case once without callgrind, and checks the replies.
+#[expect(clippy::print_stdout, reason = "the table is the output of this program")]
+fn test_cases(cases: &[Case]) {
+    for case in cases {
+        let output = callgrind::run(&mut Command::new(programs::node(case.program)), &case.long, case.feed);
+        check_replies(case, &output);
+        println!("{}: ok", case.name);
+    }
 }
 
 /// Prints the cost of each case. Fails if a case exceeds its limit.
@@ -65,24 +71,27 @@ fn measure_cases(cases: &[Case]) -> ExitCode {
             continue;
         }
 
-        let cost = cost(case, &program);
-        // The limits describe our own build, so they do not apply to programs from another folder.
-        let limit = if programs::given_folder().is_none() { case.limit } else { None };
+        let cost = measure_cost(case, &program);
+        let limit = applicable_limit(case);
         let is_exceeded = limit.is_some_and(|limit| cost > limit);
         if is_exceeded {
             exit_code = ExitCode::FAILURE;
         }
 
         let limit_text = limit.map_or("-".to_owned(), |limit| limit.to_string());
-        let bytes_per_message = case.long.len().saturating_sub(case.short.len()) as u64 / case.messages;
         let warning = if is_exceeded { "  EXCEEDED" } else { "" };
-        println!("{:<28}{cost:>14}{limit_text:>9}{bytes_per_message:>9}{warning}", case.name);
+        println!("{:<28}{cost:>14}{limit_text:>9}{:>9}{warning}", case.name, case.bytes_per_message());
     }
     exit_code
 }
 
+/// Returns a case's limit. The limits describe our own build, so they do not apply to programs from another folder.
+fn applicable_limit(case: &Case) -> Option<u64> {
+    if programs::given_folder().is_none() { case.limit } else { None }
+}
+
 /// Returns the number of instructions per message.
-fn cost(case: &Case, program: &Path) -> u64 {
+fn measure_cost(case: &Case, program: &Path) -> u64 {
     let (short_cost, _) = callgrind::instructions(program, &case.short, case.feed);
     let (long_cost, output) = callgrind::instructions(program, &case.long, case.feed);
     check_replies(case, &output);
@@ -92,9 +101,15 @@ fn cost(case: &Case, program: &Path) -> u64 {
 
 /// Asserts that the output for a case's long input has a successful reply to every request.
 fn check_replies(case: &Case, output: &str) {
-    // The type and the receiver come first. Searching only there keeps the check fast in an unoptimized build.
-    let starts = || output.lines().map(|line| line.split_once(r#","in_reply_to":"#).map_or(line, |(start, _)| start));
-    let replies = starts().filter(|start| start.contains(r#""dest":"c2""#)).count();
+    let headers: Vec<_> = output.lines().map(reply_header).collect();
+    let replies = headers.iter().filter(|header| header.contains(r#""dest":"c2""#)).count();
     assert!(case.replies == replies, "{}: {replies} replies", case.name);
-    assert!(!starts().any(|start| start.ends_with(r#""type":"error""#)), "{}: a request was rejected", case.name);
+    let has_error = headers.iter().any(|header| header.ends_with(r#""type":"error""#));
+    assert!(!has_error, "{}: a request was rejected", case.name);
+}
+
+/// Returns the start of a reply, which has the receiver and ends with the type, or all of any other line. Searching
+/// only there keeps the check fast in an unoptimized build.
+fn reply_header(line: &str) -> &str {
+    line.split_once(r#","in_reply_to":"#).map_or(line, |(header, _)| header)
 }

@@ -14,8 +14,9 @@ const ROUND_TRIPS: u64 = 1_000;
 /// A tool that runs a program and counts events in it.
 struct Tool {
     program: &'static str,
-    /// The arguments that precede the report path.
     arguments: &'static [&'static str],
+    /// The option to which the path of the report is appended, without a space.
+    report_option: &'static str,
     total: Total,
 }
 
@@ -42,16 +43,22 @@ impl Total {
     }
 }
 
-const SYSCALLS: Tool =
-    Tool { program: "strace", arguments: &["-f", "-c", "-U", "calls,name", "-o"], total: Total::Before(" total") };
+const SYSCALLS: Tool = Tool {
+    program: "strace",
+    arguments: &["-f", "-c", "-U", "calls,name"],
+    report_option: "-o",
+    total: Total::Before(" total"),
+};
 const INSTRUCTIONS: Tool = Tool {
     program: "valgrind",
-    arguments: &["--tool=callgrind", "--callgrind-out-file="],
+    arguments: &["--tool=callgrind"],
+    report_option: "--callgrind-out-file=",
     total: Total::After("totals: "),
 };
 const ALLOCATIONS: Tool = Tool {
     program: "valgrind",
-    arguments: &["--tool=memcheck", "--log-file="],
+    arguments: &["--tool=memcheck"],
+    report_option: "--log-file=",
     total: Total::After("total heap usage: "),
 };
 
@@ -73,22 +80,29 @@ impl Tool {
 
     /// Returns the command that makes the tool write to `report`. The caller appends the program.
     fn command(&self, report: &Path) -> Command {
-        let (report_option, other_arguments) = self.arguments.split_last().expect("an option names the report");
         let mut command = Command::new(self.program);
-        command.args(other_arguments);
-        if report_option.ends_with('=') {
-            command.arg(format!("{report_option}{}", report.display()));
-        } else {
-            command.arg(report_option).arg(report);
-        }
+        command.args(self.arguments).arg(format!("{}{}", self.report_option, report.display()));
         command
+    }
+
+    /// Returns the count per add of a counter. Only the second turn counts, which leaves out the start of the node.
+    fn per_add(&self, contender: &Contender) -> Option<f64> {
+        let two_turns = self.count(contender, |node| {
+            counter::turn(node);
+            counter::turn(node);
+        })?;
+        let one_turn = self.count(contender, |node| {
+            counter::turn(node);
+        })?;
+        let second_turn = u32::try_from(two_turns.saturating_sub(one_turn)).expect("a turn is short");
+        Some(f64::from(second_turn) / f64::from(counter::ADDS))
     }
 
     /// Returns the count per message when messages are sent in a batch.
     fn per_batched_message(&self, contender: &Contender) -> Option<f64> {
         let batch = batch();
         self.per_message(contender, BATCH, |node| {
-            node.exchange(batch.as_bytes(), 1, &mut Vec::new());
+            node.exchange(batch.as_bytes(), &mut Vec::new());
         })
     }
 
@@ -110,20 +124,14 @@ pub(crate) fn allocations(contender: &Contender) -> Option<f64> {
     ALLOCATIONS.per_batched_message(contender)
 }
 
-/// Returns the numbers of instructions and of allocations per add of a counter.
-pub(crate) fn per_add(contender: &Contender) -> [Option<f64>; 2] {
-    [INSTRUCTIONS, ALLOCATIONS].map(|tool| {
-        let count = |turns| {
-            tool.count(contender, |node| {
-                for _ in 0..turns {
-                    counter::turn(node);
-                }
-            })
-        };
-        // The difference between two turns and one leaves out the start of the node.
-        let second_turn = u32::try_from(count(2)?.saturating_sub(count(1)?)).expect("a turn is short");
-        Some(f64::from(second_turn) / f64::from(counter::ADDS))
-    })
+/// Returns the number of instructions per add of a counter.
+pub(crate) fn instructions_per_add(contender: &Contender) -> Option<f64> {
+    INSTRUCTIONS.per_add(contender)
+}
+
+/// Returns the number of allocations per add of a counter.
+pub(crate) fn allocations_per_add(contender: &Contender) -> Option<f64> {
+    ALLOCATIONS.per_add(contender)
 }
 
 /// Returns the number of system calls per message at full speed.

@@ -28,15 +28,22 @@ pub(crate) fn turn(node: &mut Running) -> f64 {
         // The adds advance together. The answers to their calls are the next input, until no add makes a call.
         let mut input = adds.clone();
         while !input.is_empty() {
-            node.send(std::mem::take(&mut input).as_bytes());
-            for _ in 0..CONCURRENT_ADDS {
-                let line = str::from_utf8(node.receive()).expect("the node writes text");
-                match seq_kv::answer(line) {
-                    Some(answer) => input += &answer,
-                    None => assert!(line.contains("add_ok"), "{line}"),
-                }
-            }
+            input = advance_adds(node, &input);
         }
     }
     f64::from(ADDS) / before.elapsed().as_secs_f64()
+}
+
+/// Sends `input`, and receives a call or a reply for each concurrent add. Returns the answers to the calls.
+fn advance_adds(node: &mut Running, input: &str) -> String {
+    node.send(input.as_bytes());
+    let mut answers = String::new();
+    for _ in 0..CONCURRENT_ADDS {
+        let line = str::from_utf8(node.receive()).expect("the node writes text");
+        match seq_kv::answer(line) {
+            Some(answer) => answers += &answer,
+            None => assert!(line.contains("add_ok"), "{line}"),
+        }
+    }
+    answers
 }

@@ -3,13 +3,14 @@
 //! A driver that waits for each reply sends nothing while the node pauses, so a pause delays only one of its requests.
 //! Here it delays every request that is due in the meantime. The driver never sleeps, so it needs a core of its own.
 
+use std::ops::Range;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use memchr::memchr_iter;
 use serde_json::Value;
 
-use crate::contender::{Contender, MESSAGE_IDS, NAMES, Running, echo, from_client, wait_for_start_up};
+use crate::contender::{Contender, MESSAGE_IDS, NAMES, Running, broadcast, echo, wait_for_start_up};
 use crate::{micros, quantile};
 
 /// The time for which a node receives requests before the next node takes its turn.
@@ -48,6 +49,17 @@ struct Times {
     answered: Duration,
 }
 
+impl Times {
+    fn latency(&self) -> Duration {
+        self.answered.saturating_sub(self.due)
+    }
+
+    /// Returns by how much a reply that should take `DELAY` was late, or zero if it was early.
+    fn lateness(&self) -> Duration {
+        self.answered.saturating_sub(self.sent + DELAY)
+    }
+}
+
 /// The raw results of a turn. Times count from its start.
 struct Exchange {
     /// The time at which each request was sent.
@@ -78,16 +90,22 @@ impl Row {
         let requests: Vec<_> = ids.clone().map(self.request).collect();
         let exchange = self.send_on_schedule(&requests, &schedule);
 
-        // Multithreaded nodes may reply in any order, so the replies are sorted by the IDs of their requests.
-        let lines = exchange.replies.split_inclusive(|byte| *byte == b'\n');
-        let mut arrivals: Vec<_> = lines.map(|line| self.check(line)).zip(exchange.answered).collect();
-        arrivals.sort_unstable();
-        let answered_ids = arrivals.iter().map(|(id, _)| *id);
-        assert!(answered_ids.eq(ids), "{} must reply to every request exactly once", self.contender.name);
-
-        for (index, (_, answered)) in arrivals.into_iter().enumerate() {
+        let reply_times = self.match_replies(&exchange, ids);
+        for (index, answered) in reply_times.into_iter().enumerate() {
             self.times.push(Times { due: schedule[index], sent: exchange.sent[index], answered });
         }
+    }
+
+    /// Asserts that each request in `ids` got one reply, and returns the times of the replies in the order of `ids`.
+    fn match_replies(&self, exchange: &Exchange, ids: Range<u64>) -> Vec<Duration> {
+        let lines = exchange.replies.split_inclusive(|byte| *byte == b'\n');
+        let mut arrivals: Vec<_> = lines.map(|line| self.checked_request_id(line)).zip(&exchange.answered).collect();
+        // Multithreaded nodes may reply in any order.
+        arrivals.sort_unstable();
+
+        let answered_ids = arrivals.iter().map(|(id, _)| *id);
+        assert!(answered_ids.eq(ids), "{} must reply to every request exactly once", self.contender.name);
+        arrivals.into_iter().map(|(_, time)| *time).collect()
     }
 
     /// Sends each request as soon as it is due, and polls without sleeping until there are as many replies.
@@ -96,9 +114,7 @@ impl Row {
         let name = self.contender.name;
         let mut sent = Vec::with_capacity(requests.len());
         let mut answered = Vec::with_capacity(requests.len());
-        // Filling the buffer takes its page faults before the clock starts.
-        let mut replies = requests.concat().repeat(2).into_bytes();
-        replies.clear();
+        let mut replies = prefaulted_reply_buffer(requests);
 
         let start = Instant::now();
         while answered.len() < requests.len() {
@@ -106,12 +122,16 @@ impl Row {
             let next = sent.len();
             assert!(now < PATIENCE, "{name} must reply to every request");
             let is_due = schedule.get(next).is_some_and(|due| *due <= now);
-            if is_due && self.node.try_send(requests[next].as_bytes()) {
-                sent.push(now);
+            if is_due {
+                let was_sent = self.node.try_send(requests[next].as_bytes());
+                if was_sent {
+                    sent.push(now);
+                }
             }
 
-            let lines = memchr_iter(b'\n', self.node.try_receive(&mut replies)).count();
-            answered.resize(answered.len() + lines, start.elapsed());
+            let received = self.node.try_receive(&mut replies);
+            let new_replies = memchr_iter(b'\n', received).count();
+            answered.resize(answered.len() + new_replies, start.elapsed());
             // The node may be waiting for this core.
             thread::yield_now();
         }
@@ -119,18 +139,32 @@ impl Row {
     }
 
     /// Asserts that a line is a successful reply, and returns the ID of its request.
-    fn check(&self, line: &[u8]) -> u64 {
+    fn checked_request_id(&self, line: &[u8]) -> u64 {
         self.contender.check_type(line, self.reply_type);
         let body = &serde_json::from_slice::<Value>(line).expect("a message")["body"];
         // The copier returns the request itself.
         body["in_reply_to"].as_u64().or(body["msg_id"].as_u64()).expect("a reply")
     }
 
+    /// Asserts that less than a tenth of the replies came early. A node reads its clock once per wake-up, so a few of
+    /// its timers may start before their requests arrive.
+    fn assert_replies_are_delayed(&self) {
+        let early = self.times.iter().filter(|times| times.lateness().is_zero()).count();
+        assert!(early < self.times.len() / 10, "{} must wait before it replies", self.contender.name);
+    }
+
     /// Returns the cells of the table for the [`QUANTILES`] of `measure`, in microseconds.
     fn quantiles(&self, measure: impl Fn(&Times) -> Duration) -> String {
-        let mut samples: Vec<_> = self.times.iter().map(measure).collect();
-        QUANTILES.map(|at| format!("{:.0}", micros(quantile(&mut samples, at)))).join(" | ")
+        let samples: Vec<_> = self.times.iter().map(measure).collect();
+        QUANTILES.map(|fraction| format!("{:.0}", micros(quantile(&samples, fraction)))).join(" | ")
     }
+}
+
+/// Returns an empty buffer with room for twice the requests. Filling it once keeps page faults out of the measurement.
+fn prefaulted_reply_buffer(requests: &[String]) -> Vec<u8> {
+    let mut buffer = requests.concat().repeat(2).into_bytes();
+    buffer.clear();
+    buffer
 }
 
 /// Gives each row one turn per round, so that other load on the machine affects all rows equally.
@@ -146,17 +180,19 @@ fn take_turns(rows: &mut [Row], interval: Duration, rounds: usize) {
 /// Prints each contender's latency, counted from the time at which each request was due.
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 pub(crate) fn compare_latency(rounds: usize) {
-    let mut rows = Vec::from(NAMES.map(Contender::named).map(Row::echo));
-    // Our echo node is the first row, and our other nodes follow it.
-    rows.insert(1, Row::echo(Contender::example("ours, async", "first_node")));
-    let broadcast = |number| from_client(number, format_args!(r#""type":"broadcast","message":{number}"#));
-    rows.insert(2, Row::new(Contender::ours("broadcast").called("ours, broadcast"), broadcast, "broadcast_ok"));
+    let [ours, rivals @ ..] = NAMES.map(Contender::named).map(Row::echo);
+    let mut rows = vec![
+        ours,
+        Row::echo(Contender::example("ours, async", "first_node")),
+        Row::new(Contender::ours("broadcast").called("ours, broadcast"), broadcast, "broadcast_ok"),
+    ];
+    rows.extend(rivals);
     take_turns(&mut rows, INTERVAL, rounds);
 
     println!("\n| a request every {INTERVAL:?} | p50 µs | p90 µs | p99 µs | p99.9 µs | longest µs |");
     println!("|---|--:|--:|--:|--:|--:|");
     for row in rows {
-        println!("| {} | {} |", row.contender.name, row.quantiles(|times| times.answered.saturating_sub(times.due)));
+        println!("| {} | {} |", row.contender.name, row.quantiles(Times::latency));
     }
 }
 
@@ -183,11 +219,8 @@ pub(crate) fn compare_timers(rounds: usize) {
     println!("|---|---|--:|--:|--:|--:|--:|");
     for (load, rows) in loads {
         for row in rows {
-            // A node reads its clock once per wake-up, so a few of its timers may start before their requests arrive.
-            let lateness = |times: &Times| times.answered.saturating_sub(times.sent + DELAY);
-            let early = row.times.iter().filter(|times| lateness(times).is_zero()).count();
-            assert!(early < row.times.len() / 10, "{} must wait before it replies", row.contender.name);
-            println!("| {load} | {} | {} |", row.contender.name, row.quantiles(lateness));
+            row.assert_replies_are_delayed();
+            println!("| {load} | {} | {} |", row.contender.name, row.quantiles(Times::lateness));
         }
     }
 }

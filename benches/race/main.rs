@@ -74,7 +74,7 @@ impl Racer {
         let mut replies = Vec::with_capacity(batch.len() * 2);
         while elapsed < THROUGHPUT_DURATION {
             replies.clear();
-            elapsed += self.node.exchange(batch, 1, &mut replies);
+            elapsed += self.node.exchange(batch, &mut replies);
             batches += 1;
         }
         self.contender.check(&replies);
@@ -92,7 +92,7 @@ impl Racer {
 
     fn measure_start(&mut self) {
         let node = self.contender.start();
-        self.starts.push(node.start);
+        self.starts.push(node.time_to_init_ok);
         node.end();
     }
 }
@@ -116,7 +116,6 @@ fn main() {
 /// In each round, a contender handles messages at full speed for 100 ms, handles 2,000 round trips, and is restarted.
 /// valgrind counts instructions and allocations, and strace counts system calls; the table shows dashes if these tools
 /// are missing. Finally, our node handles ten million messages in one process to measure its peak memory.
-#[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 fn compare_contenders(rounds: usize) {
     let batch = batch();
     let mut racers: Vec<_> = NAMES.map(Contender::named).into_iter().map(Racer::new).collect();
@@ -128,85 +127,86 @@ fn compare_contenders(rounds: usize) {
         }
     }
     let contenders: Vec<_> = racers.iter().map(|racer| &racer.contender).collect();
-    let mut same_core = same_core::turns(Load::Echo, &contenders, rounds);
+    let same_core_turns = same_core::turns(Load::Echo, &contenders, rounds);
 
+    print_contenders(&racers, same_core_turns.as_deref());
+    print_footprint(&racers[OURS].contender, &batch);
+}
+
+/// Prints the table of the contenders. `same_core_turns` has the times of each racer, in the order of `racers`.
+#[expect(clippy::print_stdout, reason = "the table is the output of this program")]
+fn print_contenders(racers: &[Racer], same_core_turns: Option<&[Vec<Duration>]>) {
     println!(
         "| node | messages/s | ours / this | ping-pong p50 / p99 µs | same core p50 µs | instructions | allocations | \
          syscalls, full speed | syscalls, round trip | start ms |"
     );
     println!("|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|");
-    let our_rates = racers[OURS].rates.clone();
-    for (index, racer) in racers.iter_mut().enumerate() {
-        let same_core_us = same_core.as_mut().map(|turns| micros(quantile(&mut turns[index], 0.5)));
-        println!("{}", contender_row(racer, &our_rates, same_core_us));
+    for (index, racer) in racers.iter().enumerate() {
+        let same_core_us = same_core_turns.map(|turns| micros(median(&turns[index])));
+        println!("{}", contender_row(racer, &racers[OURS].rates, same_core_us));
     }
+}
 
-    let ours = &racers[OURS].contender;
+/// Measures and prints the size of our binary and its peak memory.
+#[expect(clippy::print_stdout, reason = "the table is the output of this program")]
+fn print_footprint(ours: &Contender, batch: &str) {
     let size_kb = fs::metadata(&ours.program).expect("the binary exists").len() / 1000;
-    println!(
-        "\nours: {size_kb} KB binary, {} KiB of memory after {LONG_RUN_MESSAGES} messages",
-        peak_memory(ours, &batch)
-    );
+    let memory_kib = or_dash(peak_memory(ours, batch).map(f64::from), 0);
+    println!("\nours: {size_kb} KB binary, {memory_kib} KiB of memory after {LONG_RUN_MESSAGES} messages");
 }
 
 /// Counts a contender's instructions, allocations and system calls, and formats them with its times as a table row.
-fn contender_row(racer: &mut Racer, our_rates: &[f64], same_core_us: Option<f64>) -> String {
-    let contender = &racer.contender;
-    let name = racer.contender.name;
+fn contender_row(racer: &Racer, our_rates: &[f64], same_core_us: Option<f64>) -> String {
+    let Racer { contender, rates, round_trips, starts, .. } = racer;
     // The turns of one round see a similar load, so their ratio is steadier than the ratio of the medians.
-    let mut ratios: Vec<_> = our_rates.iter().zip(&racer.rates).map(|(ours, theirs)| ours / theirs).collect();
-    let ratio = quantile(&mut ratios, 0.5);
-    // This sorts the rates, so it must follow their pairing by round.
-    let rate = quantile(&mut racer.rates, 0.5);
-    let start = quantile(&mut racer.starts, 0.5);
-    let p50 = quantile(&mut racer.round_trips, 0.5);
-    let p99 = quantile(&mut racer.round_trips, 0.99);
+    let ratios: Vec<_> = our_rates.iter().zip(rates).map(|(ours, theirs)| ours / theirs).collect();
 
-    format!(
-        "| {name} | {rate:.0} | {ratio:.2} | {:.1} / {:.1} | {} | {} | {} | {} | {} | {:.1} |",
-        micros(p50),
-        micros(p99),
+    let cells = [
+        contender.name.to_owned(),
+        format!("{:.0}", median(rates)),
+        format!("{:.2}", median(&ratios)),
+        format!("{:.1} / {:.1}", micros(median(round_trips)), micros(quantile(round_trips, 0.99))),
         or_dash(same_core_us, 2),
         or_dash(counted::instructions(contender), 0),
         or_dash(counted::allocations(contender), 1),
         or_dash(counted::syscalls(contender), 3),
         or_dash(counted::syscalls_per_round_trip(contender), 1),
-        start.as_secs_f64() * 1000.0,
-    )
+        format!("{:.1}", median(starts).as_secs_f64() * 1000.0),
+    ];
+    format!("| {} |", cells.join(" | "))
 }
 
 /// Prints the median times of our nodes and of the floor on one core, and their ratios. For a node with timers, the
 /// floor also waits for a timer.
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 fn compare_with_floor(rounds: usize) {
-    let floor = &Contender::named("floor");
+    let plain = &Contender::named("floor");
     let with_timer = &Contender::floor_with_timer();
     // The label, our node, the load, the floor, and the highest acceptable ratio.
     let rows = [
-        ("echo", "echo", Load::Echo, floor, 1.10),
-        ("unique-ids", "unique-ids", Load::Generate, floor, 1.10),
+        ("echo", "echo", Load::Echo, plain, 1.10),
+        ("unique-ids", "unique-ids", Load::Generate, plain, 1.10),
         ("broadcast of a known value", "broadcast", Load::Broadcast, with_timer, 1.10),
         ("challenge 3d, a follower", "broadcast", Load::Challenge(Role::Follower), with_timer, 1.10),
         ("challenge 3d, the hub", "broadcast", Load::Challenge(Role::Hub), with_timer, 1.10),
-        ("pipelined read of 10,000 values", "broadcast", Load::PipelinedReads, floor, 2.0),
+        ("pipelined read of 10,000 values", "broadcast", Load::PipelinedReads, plain, 2.0),
     ];
 
     println!("\n| on one core | compared with | ours µs | floor µs | ratio | target |\n|---|---|--:|--:|--:|--:|");
     for (label, workload, load, floor, target) in rows {
-        let Some(mut turns) = same_core::turns(load, &[&Contender::ours(workload), floor], rounds) else {
+        let Some(turns) = same_core::turns(load, &[&Contender::ours(workload), floor], rounds) else {
             return println!("skipped: the comparison with the floor: needs cpu-affinity");
         };
-        let [our_turns, floor_turns] = &mut turns[..] else { unreachable!("there are two contenders") };
-
-        // Adjacent turns see the same load, so the median of their ratios is steadier than the ratio of the medians.
-        let mut ratios: Vec<_> =
-            our_turns.iter().zip(&*floor_turns).map(|(ours, floor)| ours.div_duration_f64(*floor)).collect();
-        let name = floor.name;
-        let ratio = quantile(&mut ratios, 0.5);
-        let ours_us = micros(quantile(our_turns, 0.5));
-        let floor_us = micros(quantile(floor_turns, 0.5));
-        println!("| {label} | {name} | {ours_us:.2} | {floor_us:.2} | {ratio:.3} | {target:.2} |");
+        let [our_turns, floor_turns] = &turns[..] else { unreachable!("there are two contenders") };
+        println!("| {label} | {} | {} | {target:.2} |", floor.name, comparison_cells(our_turns, floor_turns));
     }
+}
+
+/// Returns the table cells for our median time, the floor's median time, and their ratio.
+fn comparison_cells(our_turns: &[Duration], floor_turns: &[Duration]) -> String {
+    // Adjacent turns see the same load, so the median of their ratios is steadier than the ratio of the medians.
+    let ratios: Vec<_> = our_turns.iter().zip(floor_turns).map(|(ours, floor)| ours.div_duration_f64(*floor)).collect();
+    format!("{:.2} | {:.2} | {:.3}", micros(median(our_turns)), micros(median(floor_turns)), median(&ratios))
 }
 
 /// Prints the median throughput of each counter, and the cost of an add.
@@ -220,25 +220,29 @@ fn compare_counters(rounds: usize) {
     }
 
     println!("\n| counter on seq-kv | adds/s | instructions | allocations |\n|---|--:|--:|--:|");
-    for Racer { contender, rates, .. } in &mut racers {
-        let [instructions, allocations] = counted::per_add(contender);
-        let name = contender.name;
-        let rate = quantile(rates, 0.5);
-        println!("| {name} | {rate:.0} | {} | {} |", or_dash(instructions, 0), or_dash(allocations, 1));
+    for Racer { contender, rates, .. } in &racers {
+        let instructions = or_dash(counted::instructions_per_add(contender), 0);
+        let allocations = or_dash(counted::allocations_per_add(contender), 1);
+        println!("| {} | {:.0} | {instructions} | {allocations} |", contender.name, median(rates));
     }
 }
 
-/// Sorts the values, and returns the one below which this fraction of them lies.
-fn quantile<T: PartialOrd + Copy>(values: &mut [T], fraction: f64) -> T {
-    values.sort_by(|a, b| a.partial_cmp(b).expect("durations and rates are never NaN"));
+fn median<T: PartialOrd + Copy>(values: &[T]) -> T {
+    quantile(values, 0.5)
+}
+
+/// Returns the value below which this fraction of the values lies. There must be at least one value.
+fn quantile<T: PartialOrd + Copy>(values: &[T], fraction: f64) -> T {
+    let mut sorted = values.to_vec();
+    sorted.sort_by(|a, b| a.partial_cmp(b).expect("durations and rates are never NaN"));
     #[expect(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         reason = "the index is small and not negative"
     )]
-    let index = (values.len() as f64 * fraction) as usize;
-    values[index.min(values.len() - 1)]
+    let index = (sorted.len() as f64 * fraction) as usize;
+    sorted[index.min(sorted.len() - 1)]
 }
 
 fn micros(duration: Duration) -> f64 {
@@ -249,14 +253,14 @@ fn or_dash(count: Option<f64>, digits: usize) -> String {
     count.map_or_else(|| "-".to_owned(), |count| format!("{count:.digits$}"))
 }
 
-/// Returns the contender's peak memory use during a long run, in KiB.
-fn peak_memory(contender: &Contender, batch: &str) -> String {
+/// Returns the contender's peak memory use during a long run in KiB, or `None` if this system does not report it.
+fn peak_memory(contender: &Contender, batch: &str) -> Option<u32> {
     let mut node = contender.start();
     let mut replies = Vec::new();
     for _ in 0..LONG_RUN_MESSAGES / BATCH {
         replies.clear();
-        node.exchange(batch.as_bytes(), 1, &mut replies);
+        node.exchange(batch.as_bytes(), &mut replies);
     }
     contender.check(&replies);
-    or_dash(node.peak_memory().map(f64::from), 0)
+    node.peak_memory()
 }

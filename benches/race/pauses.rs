@@ -14,10 +14,10 @@ use serde_json::Value;
 
 use crate::contender::{Contender, Running, from_client, wait_for_start_up};
 use crate::mix::{Mix, Role, VALUES_PER_CYCLE};
-use crate::{challenge, micros, or_dash, quantile, same_core};
+use crate::{challenge, median, micros, or_dash, same_core};
 
 /// The number of writes in a step, which the node receives at once. Single writes would make a run ten times as long.
-const STEP: u64 = VALUES_PER_CYCLE;
+const WRITES_PER_STEP: u64 = VALUES_PER_CYCLE;
 
 /// The numbers of writes after which the pauses and the memory are reported.
 const SIZES: [u64; 2] = [100_000, 1_000_000];
@@ -40,14 +40,21 @@ enum Input {
 }
 
 impl Input {
-    /// Returns the lines of a step, and the number of client requests among them. Only gossip needs `peers`.
-    fn step(self, step: u64, peers: Option<&Mix>) -> (String, u64) {
+    /// Returns the lines of a step. Only gossip needs `peers`.
+    fn lines(self, step: u64, peers: Option<&Mix>) -> String {
         match self {
-            Self::Requests(fields) => (requests(step, fields), STEP),
+            Self::Requests(fields) => requests(step, fields),
             Self::Broadcasts(value) => {
-                (requests(step, |number| format!(r#""type":"broadcast","message":{}"#, value(number))), STEP)
+                requests(step, |number| format!(r#""type":"broadcast","message":{}"#, value(number)))
             }
-            Self::Gossip(value) => (peers.expect("a follower has peers").writes(step, value), 1),
+            Self::Gossip(value) => peers.expect("a follower has peers").writes(step, value),
+        }
+    }
+
+    const fn client_requests_per_step(self) -> u64 {
+        match self {
+            Self::Requests(_) | Self::Broadcasts(_) => WRITES_PER_STEP,
+            Self::Gossip(_) => 1,
         }
     }
 }
@@ -55,7 +62,7 @@ impl Input {
 /// Returns the client requests of a step.
 fn requests(step: u64, fields: impl Fn(u64) -> String) -> String {
     const FIRST_ID_AFTER_INIT: u64 = 2;
-    let numbers = step * STEP..(step + 1) * STEP;
+    let numbers = step * WRITES_PER_STEP..(step + 1) * WRITES_PER_STEP;
     numbers.map(|number| from_client(FIRST_ID_AFTER_INIT + number, fields(number))).collect()
 }
 
@@ -116,10 +123,11 @@ struct Run {
 fn cpu_clock(process: u32) -> Option<impl Fn() -> Duration> {
     let file = File::open(format!("/proc/{process}/schedstat")).ok()?;
     Some(move || {
-        let mut text = [0; 64];
-        let length = file.read_at(&mut text, 0).expect("the process is alive");
-        let nanos = str::from_utf8(&text[..length]).ok().and_then(|text| text.split(' ').next()?.parse().ok());
-        Duration::from_nanos(nanos.expect("the first field is the CPU time"))
+        let mut buffer = [0; 64];
+        let length = file.read_at(&mut buffer, 0).expect("the process is alive");
+        let text = str::from_utf8(&buffer[..length]).expect("schedstat is text");
+        let (nanos, _) = text.split_once(' ').expect("schedstat has several fields");
+        Duration::from_nanos(nanos.parse().expect("the first field is the CPU time"))
     })
 }
 
@@ -140,29 +148,36 @@ fn exchange(node: &mut Running, input: &str, mut replies: u64) {
     }
 }
 
-/// Returns the answer to a node's line, or `None` if the line is no call to a service.
+/// Returns the answer to a node's line, or `None` if the line is no call to a service. Every key is missing,
+/// and every write succeeds.
 fn answer_call(line: &[u8]) -> Option<String> {
+    const KEY_DOES_NOT_EXIST: u32 = 20;
     let call: Value = serde_json::from_slice(line).expect("a message");
     let service = call["dest"].as_str().filter(|dest| dest.ends_with("-kv"))?;
     let body = &call["body"];
-    let result = match body["type"].as_str()? {
-        // Code 20 is `key-does-not-exist`.
-        "read" => r#""error","code":20"#.to_owned(),
-        kind => format!(r#""{kind}_ok""#),
+    let fields = match body["type"].as_str()? {
+        "read" => format!(r#""type":"error","code":{KEY_DOES_NOT_EXIST}"#),
+        kind => format!(r#""type":"{kind}_ok""#),
     };
     let id = &body["msg_id"];
-    Some(format!(r#"{{"src":"{service}","dest":"n0","body":{{"type":{result},"in_reply_to":{id}}}}}"#) + "\n")
+    Some(format!(r#"{{"src":"{service}","dest":"n0","body":{{{fields},"in_reply_to":{id}}}}}"#) + "\n")
 }
 
 /// Sends all writes to a new process, and measures each step.
-fn run(contender: &Contender, input: Input) -> Run {
-    let (mix, mut node) = match input {
-        Input::Requests(_) | Input::Broadcasts(_) => (None, contender.start()),
+fn measure_run(contender: &Contender, input: Input) -> Run {
+    match input {
+        Input::Requests(_) | Input::Broadcasts(_) => measure_steps(&mut contender.start(), input, None),
         Input::Gossip(_) => {
-            let (mix, node) = challenge::start(contender, Role::Follower);
-            (Some(mix), node)
+            let (peers, mut node) = challenge::start(contender, Role::Follower);
+            let run = measure_steps(&mut node, input, Some(&peers));
+            check_merged(&mut node, &peers);
+            run
         }
-    };
+    }
+}
+
+/// Sends all writes to a node. Records its CPU time for each step, and its peak memory at each of the `SIZES`.
+fn measure_steps(node: &mut Running, input: Input, peers: Option<&Mix>) -> Run {
     let clock = cpu_clock(node.id()).expect("the process is alive");
     wait_for_start_up();
 
@@ -170,34 +185,35 @@ fn run(contender: &Contender, input: Input) -> Run {
     let mut before = clock();
     for size in SIZES {
         let steps_done = run.steps.len() as u64;
-        for step in steps_done..size / STEP {
-            let (lines, replies) = input.step(step, mix.as_ref());
-            exchange(&mut node, &lines, replies);
+        for step in steps_done..size / WRITES_PER_STEP {
+            let lines = input.lines(step, peers);
+            exchange(node, &lines, input.client_requests_per_step());
             let after = clock();
             run.steps.push(after.saturating_sub(before));
             before = after;
         }
         run.memory.push(node.peak_memory());
     }
-
-    // Gossip gets no reply, so only a read shows that the node has merged it.
-    if let Some(mix) = mix {
-        exchange(&mut node, &mix.read(0), 1);
-        let values = challenge::body(node.last_line())["messages"].as_array().map(|values| values.len() as u64);
-        assert_eq!(values, SIZES.last().copied(), "the follower must return every value");
-    }
     run
+}
+
+/// Asserts that a follower has every value. Gossip gets no reply, so only a read shows that the node has merged it.
+fn check_merged(node: &mut Running, peers: &Mix) {
+    exchange(node, &peers.read(0), 1);
+    let reply = challenge::body(node.last_line());
+    let values = reply["messages"].as_array().expect("a read_ok");
+    let [.., total_writes] = SIZES;
+    assert_eq!(values.len() as u64, total_writes, "the follower must return every value");
 }
 
 /// Returns the cells of a table row.
 fn summarize(runs: &[Run]) -> String {
-    let mut steps = lowest_step_times(runs);
+    let steps = lowest_step_times(runs);
     let [short_ms, long_ms] = SIZES.map(|writes| {
-        let step_count = usize::try_from(writes / STEP).expect("a run is short");
+        let step_count = usize::try_from(writes / WRITES_PER_STEP).expect("a run is short");
         longest_ms(&steps[..step_count])
     });
-    // This sorts the steps, so it must follow the slicing above.
-    let median_us = micros(quantile(&mut steps, 0.5));
+    let median_us = micros(median(&steps));
 
     let best_run_ms = runs.iter().map(|run| longest_ms(&run.steps)).fold(f64::INFINITY, f64::min);
     let [short_mib, long_mib] = std::array::from_fn(|size_index| or_dash(peak_mib(runs, size_index), 1));
@@ -230,10 +246,10 @@ struct Series {
 
 /// Builds the programs of the rows that the option `--row=WORD` selects, or of all rows.
 fn selected_series() -> Vec<Series> {
-    let word = std::env::args().find_map(|option| option.strip_prefix("--row=").map(str::to_owned)).unwrap_or_default();
+    let word = std::env::args().find_map(|option| option.strip_prefix("--row=").map(str::to_owned));
     let mut selected = Vec::new();
     for (label, program, input) in rows() {
-        if label.contains(&word) {
+        if word.as_ref().is_none_or(|word| label.contains(word)) {
             let contender = if program == "floor" { Contender::named(program) } else { Contender::ours(program) };
             selected.push(Series { label, contender, input, runs: Vec::new() });
         }
@@ -244,23 +260,30 @@ fn selected_series() -> Vec<Series> {
 /// Prints the pauses and the memory of each node. The option `--row=WORD` selects the rows that contain the word.
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 pub(crate) fn compare(rounds: usize) {
-    if same_core::pinned(|| cpu_clock(std::process::id())).flatten().is_none() {
+    let can_measure = same_core::pinned(|| cpu_clock(std::process::id())).flatten().is_some();
+    if !can_measure {
         return println!("skipped: the pauses: needs cpu-affinity and schedstat");
     }
 
     let mut rows = selected_series();
     for _ in 0..rounds.min(MAX_RUNS) {
         for Series { contender, input, runs, .. } in &mut rows {
-            runs.extend(same_core::pinned(|| run(contender, *input)));
+            if let Some(run) = same_core::pinned(|| measure_run(contender, *input)) {
+                runs.push(run);
+            }
         }
     }
+    print_table(&rows);
+}
 
+#[expect(clippy::print_stdout, reason = "the table is the output of this program")]
+fn print_table(rows: &[Series]) {
     let [few, many] = SIZES;
     println!(
-        "\n| steps of {STEP} writes | median µs | longest to {few}, ms | longest to {many}, ms | \
+        "\n| steps of {WRITES_PER_STEP} writes | median µs | longest to {few}, ms | longest to {many}, ms | \
          longest in the best run, ms | MiB at {few} | MiB at {many} |\n|---|--:|--:|--:|--:|--:|--:|"
     );
     for Series { label, runs, .. } in rows {
-        println!("| {label} | {} |", summarize(&runs));
+        println!("| {label} | {} |", summarize(runs));
     }
 }

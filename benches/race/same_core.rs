@@ -4,9 +4,9 @@
 use std::thread;
 use std::time::Duration;
 
-use crate::contender::{Contender, MESSAGE_IDS, Running, echo, from_client, wait_for_start_up};
+use crate::contender::{Contender, MESSAGE_IDS, Running, broadcast, echo, from_client, wait_for_start_up};
 use crate::mix::Role;
-use crate::{challenge, quantile};
+use crate::{challenge, median};
 
 /// The number of values that a node holds when its reads are timed.
 const VALUES: u64 = 10_000;
@@ -39,8 +39,8 @@ pub(crate) enum Load {
     Challenge(Role),
 }
 
-fn broadcast(number: u64) -> String {
-    from_client(number, format_args!(r#""type":"broadcast","message":{number}"#))
+fn generate(number: u64) -> String {
+    from_client(number, r#""type":"generate""#)
 }
 
 impl Load {
@@ -56,30 +56,39 @@ impl Load {
     }
 
     /// Runs one turn, and returns the median time per request.
-    fn turn(self, contender: &Contender, node: &mut Running) -> Duration {
-        let (request, reply): (fn(u64) -> String, _) = match self {
-            Self::Echo => (echo, "echo_ok"),
-            Self::Generate => (|number| from_client(number, r#""type":"generate""#), "generate_ok"),
-            Self::Broadcast => (broadcast, "broadcast_ok"),
-            Self::PipelinedReads => return time_reads(node),
-            Self::Challenge(role) => return challenge::turn(contender, role),
-        };
-        let mut samples = Vec::with_capacity(ROUND_TRIPS);
-        for number in MESSAGE_IDS.take(ROUND_TRIPS) {
-            let (duration, line) = node.round_trip(request(number).as_bytes());
-            contender.check_type(line, reply);
-            samples.push(duration);
+    fn run_turn(self, contender: &Contender, node: &mut Running) -> Duration {
+        match self {
+            Self::Echo => time_round_trips(contender, node, echo, "echo_ok"),
+            Self::Generate => time_round_trips(contender, node, generate, "generate_ok"),
+            Self::Broadcast => time_round_trips(contender, node, broadcast, "broadcast_ok"),
+            Self::PipelinedReads => time_reads(node),
+            Self::Challenge(role) => challenge::turn(contender, role),
         }
-        quantile(&mut samples, 0.5)
     }
+}
+
+/// Returns the median time of a round trip. `request` returns the request with the given ID.
+fn time_round_trips(
+    contender: &Contender,
+    node: &mut Running,
+    request: fn(u64) -> String,
+    reply_type: &str,
+) -> Duration {
+    let mut samples = Vec::with_capacity(ROUND_TRIPS);
+    for number in MESSAGE_IDS.take(ROUND_TRIPS) {
+        let (duration, line) = node.round_trip(request(number).as_bytes());
+        contender.check_type(line, reply_type);
+        samples.push(duration);
+    }
+    median(&samples)
 }
 
 /// Returns the time per read in one batch of pipelined reads.
 fn time_reads(node: &mut Running) -> Duration {
     let reads: String = (0..PIPELINED_READS).map(|number| from_client(number, r#""type":"read""#)).collect();
     let (duration, bytes) = node.pipeline(reads.as_bytes(), PIPELINED_READS);
-    // Each value takes its digits and a comma.
-    let list_bytes: u64 = (0..VALUES).map(|value| u64::from(value.checked_ilog10().unwrap_or(0)) + 2).sum();
+    let digits = |value: u64| u64::from(value.max(1).ilog10()) + 1;
+    let list_bytes: u64 = (0..VALUES).map(|value| digits(value) + ",".len() as u64).sum();
     assert!(bytes > PIPELINED_READS * list_bytes, "every read must return all values");
     duration / u32::try_from(PIPELINED_READS).expect("the number is small")
 }
@@ -88,26 +97,33 @@ fn time_reads(node: &mut Running) -> Duration {
 /// core.
 pub(crate) fn turns(load: Load, contenders: &[&Contender], rounds: usize) -> Option<Vec<Vec<Duration>>> {
     pinned(|| {
-        let mut nodes: Vec<[Running; PROCESSES]> =
+        let mut processes: Vec<[Running; PROCESSES]> =
             contenders.iter().map(|contender| std::array::from_fn(|_| load.start(contender))).collect();
         wait_for_start_up();
 
-        let mut turns = vec![Vec::new(); nodes.len()];
+        let mut times = vec![Vec::new(); contenders.len()];
         for turn in 0..rounds * TURNS {
-            // Each turn starts with another contender.
+            // Both the contender that goes first and the process that each contender uses rotate from turn to turn.
             for position in 0..contenders.len() {
                 let index = (position + turn) % contenders.len();
-                turns[index].push(load.turn(contenders[index], &mut nodes[index][turn % PROCESSES]));
+                let process = &mut processes[index][turn % PROCESSES];
+                times[index].push(load.run_turn(contenders[index], process));
             }
         }
-        turns
+        times
     })
 }
 
 /// Runs `measure` on a thread that is pinned to one core, which the processes that it starts inherit. Returns `None` if
 /// this system cannot pin threads.
 pub(crate) fn pinned<T: Send>(measure: impl FnOnce() -> T + Send) -> Option<T> {
-    thread::scope(|scope| scope.spawn(|| pin().map(|()| measure())).join().expect("every reply is correct"))
+    thread::scope(|scope| {
+        let measurement = scope.spawn(|| {
+            pin()?;
+            Some(measure())
+        });
+        measurement.join().expect("every reply is correct")
+    })
 }
 
 /// Pins the calling thread to the core that it is running on.

@@ -55,6 +55,11 @@ pub(crate) fn echo(number: u64) -> String {
     from_client(number, format_args!(r#""type":"echo","echo":"Please {number}""#))
 }
 
+/// Returns the broadcast request whose ID and value are both `number`.
+pub(crate) fn broadcast(number: u64) -> String {
+    from_client(number, format_args!(r#""type":"broadcast","message":{number}"#))
+}
+
 /// Returns one batch of echo requests.
 pub(crate) fn batch() -> String {
     MESSAGE_IDS.map(echo).collect()
@@ -152,7 +157,7 @@ pub(crate) struct Running {
     output: BufReader<ChildStdout>,
     reply: Vec<u8>,
     /// The time from process start to the `init` reply.
-    pub(crate) start: Duration,
+    pub(crate) time_to_init_ok: Duration,
 }
 
 impl Running {
@@ -169,9 +174,9 @@ impl Running {
             .unwrap_or_else(|error| panic!("{command:?}: {error}"));
         let input = process.stdin.take();
         let output = BufReader::with_capacity(READ_BUFFER_BYTES, process.stdout.take().expect("stdout is piped"));
-        let mut running = Self { process, input, output, reply: Vec::new(), start: Duration::ZERO };
+        let mut running = Self { process, input, output, reply: Vec::new(), time_to_init_ok: Duration::ZERO };
         running.request(init.as_bytes());
-        running.start = before.elapsed();
+        running.time_to_init_ok = before.elapsed();
         running
     }
 
@@ -182,7 +187,8 @@ impl Running {
     /// Returns the most memory that the process has used so far in KiB, or `None` if this system does not report it.
     pub(crate) fn peak_memory(&self) -> Option<u32> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.id())).ok()?;
-        status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse().ok()
+        let (_, after_label) = status.split_once("VmHWM:")?;
+        after_label.split_whitespace().next()?.parse().ok()
     }
 
     /// Returns the driver's ends of the node's stdin and stdout.
@@ -254,29 +260,16 @@ impl Running {
         (before.elapsed(), bytes)
     }
 
-    /// Sends `batches` batches at full speed, appends the replies to `replies`, and returns the elapsed time.
+    /// Sends one batch at full speed, appends the replies to `replies`, and returns the elapsed time.
     #[expect(clippy::disallowed_methods, reason = "benches measure time")]
-    pub(crate) fn exchange(&mut self, batch: &[u8], batches: u64, replies: &mut Vec<u8>) -> Duration {
+    pub(crate) fn exchange(&mut self, batch: &[u8], replies: &mut Vec<u8>) -> Duration {
         let Self { input, output, .. } = self;
         let input = input.as_mut().expect("stdin is still open");
         let before = Instant::now();
         thread::scope(|scope| {
             // Another thread writes, because the node stops reading when its stdout is full.
-            scope.spawn(|| {
-                for _ in 0..batches {
-                    input.write_all(batch).expect("the node reads");
-                }
-            });
-
-            let mut missing = BATCH * batches;
-            while missing > 0 {
-                let read = output.fill_buf().expect("the node replies");
-                assert!(!read.is_empty(), "the node has exited");
-                missing -= memchr_iter(b'\n', read).count() as u64;
-                replies.extend_from_slice(read);
-                let length = read.len();
-                output.consume(length);
-            }
+            scope.spawn(|| input.write_all(batch).expect("the node reads"));
+            receive_batch(output, replies);
         });
         before.elapsed()
     }
@@ -293,6 +286,19 @@ impl Drop for Running {
     fn drop(&mut self) {
         self.process.kill().ok();
         self.process.wait().ok();
+    }
+}
+
+/// Appends a node's output to `replies` until there is one more line for each request of a batch.
+fn receive_batch(output: &mut BufReader<ChildStdout>, replies: &mut Vec<u8>) {
+    let mut missing_lines = BATCH;
+    while missing_lines > 0 {
+        let chunk = output.fill_buf().expect("the node replies");
+        assert!(!chunk.is_empty(), "the node has exited");
+        missing_lines -= memchr_iter(b'\n', chunk).count() as u64;
+        replies.extend_from_slice(chunk);
+        let length = chunk.len();
+        output.consume(length);
     }
 }
 

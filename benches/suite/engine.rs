@@ -155,10 +155,13 @@ impl Naive {
             }
             "topology" => json!({"type": "topology_ok"}),
             "broadcast" => {
-                self.known.extend(request["message"].as_u64());
+                if let Some(value) = request["message"].as_u64() {
+                    self.known.insert(value);
+                }
                 json!({"type": "broadcast_ok"})
             }
-            _ => json!({"type": "read_ok", "messages": self.known}),
+            "read" => json!({"type": "read_ok", "messages": self.known}),
+            kind => unreachable!("no case sends {kind:?}"),
         }
     }
 }
@@ -189,7 +192,9 @@ fn comparable(replies: &[u8]) -> Vec<Value> {
     for line in replies.split_inclusive(|byte| *byte == b'\n') {
         let mut message: Value = serde_json::from_slice(line).expect("a message");
         if let Some(id) = message["body"].get_mut("id") {
-            assert!(ids.insert(id.take().to_string()), "IDs must be unique");
+            let is_new = ids.insert(id.to_string());
+            assert!(is_new, "IDs must be unique");
+            *id = Value::Null;
         }
         messages.push(message);
     }
@@ -216,15 +221,24 @@ fn compare<N: Node<Options: Default>>(criterion: &mut Criterion, case: &str, set
 }
 
 pub(crate) fn bench(criterion: &mut Criterion) {
-    let mut setup = init(0, 1);
+    let setup = init(0, 1);
     let echo = batch(|number| format!(r#""echo":"Please echo {number}","type":"echo""#));
     compare::<Echo>(criterion, "echo", &setup, &echo);
     compare::<UniqueIds>(criterion, "generate", &setup, &batch(|_| r#""type":"generate""#.to_owned()));
+    compare_broadcast_nodes(criterion);
+}
+
+/// Compares nodes that already hold the values below `STORED_VALUES`.
+fn compare_broadcast_nodes(criterion: &mut Criterion) {
+    /// The distance between the values of a batch, which is small enough for all of them to be known.
+    const STRIDE: usize = 7;
 
     let broadcast = |value: usize| format!(r#""type":"broadcast","message":{value}"#);
+    let mut setup = init(0, 1);
     setup.extend((0..STORED_VALUES).map(|value| request(value, broadcast(value))));
+
     let topology = batch(|_| r#""type":"topology","topology":{"n0":["n2","n1"],"n1":["n0"],"n2":["n0"]}"#.to_owned());
     compare::<Broadcast>(criterion, "topology", &setup, &topology);
     compare::<Broadcast>(criterion, "read", &setup, &batch(|_| r#""type":"read""#.to_owned()));
-    compare::<Broadcast>(criterion, "broadcast_known", &setup, &batch(|number| broadcast(number * 7)));
+    compare::<Broadcast>(criterion, "broadcast_known", &setup, &batch(|number| broadcast(number * STRIDE)));
 }

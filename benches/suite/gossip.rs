@@ -28,6 +28,12 @@ const TOTAL_VALUES: u64 = VALUES_PER_GOSSIP * MESSAGES;
 const NODES: usize = 25;
 /// The number of new values in a round.
 const VALUES_PER_ROUND: usize = 14;
+/// The number of values that all followers together receive in a round.
+const CARRIED_PER_ROUND: usize = (NODES - 1) * VALUES_PER_ROUND;
+/// The index of the hub in the cluster.
+const HUB: usize = 0;
+/// The message ID of the large read.
+const READ_ID: usize = 7;
 
 /// A message as the rivals declare it.
 #[derive(Serialize, Deserialize)]
@@ -55,13 +61,15 @@ fn replica(me: usize, count: usize) -> Ours<Broadcast> {
     replica
 }
 
-/// Returns the values in a gossip message. Our nodes send the list in a string, and the rival hub as an array.
+/// Returns the values in a gossip message. Our nodes send the list in a string, and the rival hub as an array. A
+/// message without such a list has no values.
 fn values(message: &Value) -> Vec<u64> {
     let ops = &message["body"]["ops"];
-    match ops.as_str() {
-        Some(list) => serde_json::from_str(list).unwrap_or_default(),
-        None => serde_json::from_value(ops.clone()).unwrap_or_default(),
-    }
+    let parsed = match ops.as_str() {
+        Some(list) => serde_json::from_str(list),
+        None => Vec::deserialize(ops),
+    };
+    parsed.unwrap_or_default()
 }
 
 /// A replica that merges gossip from other nodes.
@@ -121,17 +129,15 @@ fn filled<M: Merge>(messages: &[String]) -> M {
 fn merge_new<M: Merge>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &str, messages: &[String]) {
     let mut replica = filled::<M>(messages);
     assert_eq!(replica.value_count() as u64, TOTAL_VALUES);
-    let mut next_messages = messages.iter();
+    let mut next = 0;
     group.bench_function(contender, |bencher| {
         bencher.iter(|| {
-            let message = if let Some(message) = next_messages.next() {
-                message
-            } else {
+            if next == messages.len() {
                 replica = M::fresh();
-                next_messages = messages[1..].iter();
-                &messages[0]
-            };
-            replica.merge(black_box(message));
+                next = 0;
+            }
+            replica.merge(black_box(&messages[next]));
+            next += 1;
         });
     });
 }
@@ -145,15 +151,16 @@ fn merge_known<M: Merge>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &s
 
 /// A cluster whose messages are delivered instantly.
 struct Cluster {
-    nodes: Vec<Ours<Broadcast>>,
+    replicas: Vec<Ours<Broadcast>>,
     now: Time,
     broadcasts: usize,
 }
 
 impl Cluster {
+    /// Creates a cluster, and runs it well past the time for which new nodes hold their messages back.
     fn new() -> Self {
-        let nodes = (0..NODES).map(|me| replica(me, NODES)).collect();
-        let mut cluster = Self { nodes, now: Time::ZERO, broadcasts: 0 };
+        let replicas = (0..NODES).map(|me| replica(me, NODES)).collect();
+        let mut cluster = Self { replicas, now: Time::ZERO, broadcasts: 0 };
         cluster.advance(SETTLE * 10);
         cluster
     }
@@ -163,39 +170,38 @@ impl Cluster {
         let end = self.now + duration;
         while self.now < end {
             self.now = self.now + Duration::from_millis(1);
-            for node in &mut self.nodes {
-                node.node.now = self.now;
-                node.node.engine.on_deadline(self.now);
+            for replica in &mut self.replicas {
+                replica.node.now = self.now;
+                replica.node.engine.on_deadline(self.now);
             }
             self.deliver();
         }
     }
 
-    /// Delivers the pending messages between nodes, and drops those to clients.
+    /// Delivers the pending messages between nodes. Drops messages to clients, and the receivers' immediate output.
     fn deliver(&mut self) {
-        let outputs: Vec<_> = self.nodes.iter_mut().map(|node| std::mem::take(node.node.output())).collect();
+        let outputs: Vec<_> = self.replicas.iter_mut().map(|replica| std::mem::take(replica.node.output())).collect();
         for line in outputs.iter().flat_map(|output| output.split_inclusive(|byte| *byte == b'\n')) {
-            let message: Value = serde_json::from_slice(line).expect("a message");
-            let index = message["dest"].as_str().and_then(|id| id.strip_prefix('n')?.parse::<usize>().ok());
-            if let Some(index) = index {
-                self.nodes[index].replies_to(line);
+            if let Some(index) = receiver_index(line) {
+                self.replicas[index].replies_to(line);
             }
         }
     }
 
     /// Waits until the hub's next round is due, then broadcasts new values to the hub.
-    fn prepare(&mut self) {
-        self.advance(Duration::from_millis(200));
+    fn prepare_round(&mut self) {
+        const PAUSE_BETWEEN_ROUNDS: Duration = Duration::from_millis(200);
+        self.advance(PAUSE_BETWEEN_ROUNDS);
         for _ in 0..VALUES_PER_ROUND {
             self.broadcasts += 1;
             let line = request(1, format_args!(r#""type":"broadcast","message":{}"#, self.broadcasts));
-            self.nodes[0].replies_to(line.as_bytes());
+            self.replicas[HUB].replies_to(line.as_bytes());
         }
     }
 
     /// Runs the hub's round and returns the messages that it sends.
-    fn round(&mut self) -> &[u8] {
-        let hub = &mut self.nodes[0].node.engine;
+    fn run_round(&mut self) -> &[u8] {
+        let hub = &mut self.replicas[HUB].node.engine;
         hub.on_deadline(self.now);
         hub.output()
     }
@@ -219,91 +225,115 @@ fn parse(line: &[u8]) -> Value {
     serde_json::from_slice(line).expect("a message")
 }
 
+/// Returns the index of the node to which a line is addressed, or `None` if the receiver is a client.
+fn receiver_index(line: &[u8]) -> Option<usize> {
+    let message = parse(line);
+    let dest = message["dest"].as_str()?;
+    dest.strip_prefix('n')?.parse().ok()
+}
+
 fn values_in(round: &[u8]) -> usize {
     round.split_inclusive(|byte| *byte == b'\n').map(|line| values(&parse(line)).len()).sum()
 }
 
-/// Measures the writing of one round, after checking that both contenders send the same number of values.
+/// Measures the writing of one round.
 fn round(criterion: &mut Criterion) {
-    let cluster = RefCell::new(Cluster::new());
-    let carried = (NODES - 1) * VALUES_PER_ROUND;
-    for _ in 0..5 {
-        cluster.borrow_mut().prepare();
-        assert_eq!(values_in(cluster.borrow_mut().round()), carried);
+    let mut group = criterion.benchmark_group(format!("gossip/round/{NODES}"));
+    group.throughput(Throughput::Elements(CARRIED_PER_ROUND as u64));
+    time_our_round(&mut group);
+    time_round_by_hand(&mut group);
+    group.finish();
+}
+
+/// Times our hub, after checking how many values its rounds carry.
+fn time_our_round(group: &mut BenchmarkGroup<'_, WallTime>) {
+    const CHECKED_ROUNDS: usize = 5;
+    let mut cluster = Cluster::new();
+    for _ in 0..CHECKED_ROUNDS {
+        cluster.prepare_round();
+        let sent = cluster.run_round();
+        assert_eq!(values_in(sent), CARRIED_PER_ROUND);
     }
 
-    let values: Vec<_> = (500..).take(VALUES_PER_ROUND).collect();
+    // Both closures change the cluster.
+    let cluster = RefCell::new(cluster);
+    let setup = || cluster.borrow_mut().prepare_round();
+    let timed = |()| cluster.borrow_mut().run_round().len();
+    group.bench_function("ours", |bencher| bencher.iter_batched(setup, timed, BatchSize::PerIteration));
+}
+
+/// Times the rival hub, after checking how many values its round carries.
+fn time_round_by_hand(group: &mut BenchmarkGroup<'_, WallTime>) {
+    const FIRST_VALUE: usize = 500;
+    let values: Vec<_> = (FIRST_VALUE..).take(VALUES_PER_ROUND).collect();
     let mut list = Vec::new();
     let mut out = Vec::new();
     round_by_hand(&values, &mut list, &mut out);
-    assert_eq!(values_in(&out), carried);
+    assert_eq!(values_in(&out), CARRIED_PER_ROUND);
 
-    let mut group = criterion.benchmark_group(format!("gossip/round/{NODES}"));
-    group.throughput(Throughput::Elements(carried as u64));
-    group.bench_function("ours", |bencher| {
-        let timed = |()| cluster.borrow_mut().round().len();
-        bencher.iter_batched(|| cluster.borrow_mut().prepare(), timed, BatchSize::PerIteration);
-    });
     group.bench_function("by_hand", |bencher| {
         bencher.iter(|| {
             round_by_hand(black_box(&values), &mut list, &mut out);
             black_box(&out).len()
         });
     });
-    group.finish();
 }
 
 /// Replaces the contents of `out` with the reply to a read, as `serde_json` writes it.
 fn read_with_serde_json(values: &[u64], out: &mut Vec<u8>) {
     out.clear();
-    let body = ReadOk { r#type: "read_ok", in_reply_to: 7, messages: values };
+    let body = ReadOk { r#type: "read_ok", in_reply_to: READ_ID, messages: values };
     write_json(out, &Envelope { src: "n0", dest: "c12", body });
 }
 
 /// Measures a read of all values in `messages`, beside a plain copy of the reply and its serialization.
 fn read(criterion: &mut Criterion, messages: &[String]) {
     let mut ours = filled::<Ours<Broadcast>>(messages);
-    let read = request(7, r#""type":"read""#);
+    let read = request(READ_ID, r#""type":"read""#);
     let reply = ours.replies_to(read.as_bytes()).to_vec();
 
     let values: Vec<_> = (0..TOTAL_VALUES).collect();
-    let mut copy = Vec::new();
-    read_with_serde_json(&values, &mut copy);
-    assert_eq!(parse(&copy), parse(&reply));
+    let mut out = Vec::new();
+    read_with_serde_json(&values, &mut out);
+    assert_eq!(parse(&out), parse(&reply));
 
     let mut group = criterion.benchmark_group(format!("engine/read_{TOTAL_VALUES}"));
     group.throughput(Throughput::Bytes(reply.len() as u64));
     group.bench_function("ours", |bencher| bencher.iter(|| ours.replies_to(black_box(read.as_bytes())).len()));
     group.bench_function("memcpy", |bencher| {
         bencher.iter(|| {
-            copy.clear();
-            copy.extend_from_slice(black_box(&reply));
-            copy.len()
+            out.clear();
+            out.extend_from_slice(black_box(&reply));
+            out.len()
         });
     });
     group.bench_function("serde_json", |bencher| {
         bencher.iter(|| {
-            read_with_serde_json(&values, &mut copy);
-            copy.len()
+            read_with_serde_json(&values, &mut out);
+            out.len()
         });
     });
     group.finish();
 }
 
-pub(crate) fn bench(criterion: &mut Criterion) {
-    let messages: Vec<_> = (0..MESSAGES).map(gossip).collect();
+/// Measures the merging of new and of known values.
+fn merge(criterion: &mut Criterion, messages: &[String]) {
     let mut group = criterion.benchmark_group(format!("gossip/merge/new_{VALUES_PER_GOSSIP}"));
     group.throughput(Throughput::Elements(VALUES_PER_GOSSIP));
-    merge_new::<Ours<Broadcast>>(&mut group, "ours", &messages);
-    merge_new::<HashReplica>(&mut group, "serde_json_hash_set", &messages);
+    merge_new::<Ours<Broadcast>>(&mut group, "ours", messages);
+    merge_new::<HashReplica>(&mut group, "serde_json_hash_set", messages);
     group.finish();
 
     let mut group = criterion.benchmark_group(format!("gossip/merge/known_{VALUES_PER_GOSSIP}"));
     group.throughput(Throughput::Elements(VALUES_PER_GOSSIP));
-    merge_known::<Ours<Broadcast>>(&mut group, "ours", &messages);
-    merge_known::<HashReplica>(&mut group, "serde_json_hash_set", &messages);
+    merge_known::<Ours<Broadcast>>(&mut group, "ours", messages);
+    merge_known::<HashReplica>(&mut group, "serde_json_hash_set", messages);
     group.finish();
+}
 
+pub(crate) fn bench(criterion: &mut Criterion) {
+    let messages: Vec<_> = (0..MESSAGES).map(gossip).collect();
+    merge(criterion, &messages);
     round(criterion);
     read(criterion, &messages);
 }

@@ -22,13 +22,16 @@ pub(crate) fn request(msg_id: usize, fields: impl Display) -> String {
 /// Returns the gossip in which the built-in broadcast node `n1` sends its batch of values with the index `batch`.
 pub(crate) fn gossip(batch: u64) -> String {
     const STARTED_MICROS: u64 = 1_763_838_000_000_500;
-    let age = 1_000_000 + batch * 1000;
+    const FIRST_AGE_MICROS: u64 = 1_000_000;
+    const INTERVAL_MICROS: u64 = 1_000;
+    let age = FIRST_AGE_MICROS + batch * INTERVAL_MICROS;
     let at = STARTED_MICROS + age;
 
-    let start = batch * VALUES_PER_GOSSIP;
-    let ops = list(start..start + VALUES_PER_GOSSIP);
-    let labels = vec![Label { node: 1, incarnation: 0, first: start + 1, count: VALUES_PER_GOSSIP }].into();
-    let meta = Meta { age, log: Some([start, VALUES_PER_GOSSIP]), labels, ..Meta::default() };
+    let sent_before = batch * VALUES_PER_GOSSIP;
+    let ops = list(sent_before..sent_before + VALUES_PER_GOSSIP);
+    // Labels count operations from 1, while positions in the log count from 0.
+    let labels = vec![Label { node: 1, incarnation: 0, first: sent_before + 1, count: VALUES_PER_GOSSIP }].into();
+    let meta = Meta { age, log: Some([sent_before, VALUES_PER_GOSSIP]), labels, ..Meta::default() };
     line("n1", format_args!(r#""type":"gossip","ops":"{ops}","at":{at},"meta":"{meta}","follows":0"#))
 }
 

@@ -1,7 +1,5 @@
 //! Benchmarks the throughput and round-trip time of nodes that run as child processes. `cargo bench --bench race` takes
 //! the same measurements in interleaved rounds and prints one table.
-//!
-//! A node is built and started inside its benchmark, so that a filter which skips the benchmark also skips the build.
 
 use std::cell::LazyCell;
 use std::ops::Deref;
@@ -24,6 +22,7 @@ fn throughput(criterion: &mut Criterion, contenders: &[(&str, impl Deref<Target 
     group.throughput(Throughput::Elements(BATCH)).sample_size(10);
 
     for (name, contender) in contenders {
+        // The node starts on first use, so that a filter which skips the benchmark also skips the build.
         let mut node = None;
         let mut replies = Vec::new();
         group.bench_function(*name, |bencher| {
@@ -32,7 +31,7 @@ fn throughput(criterion: &mut Criterion, contenders: &[(&str, impl Deref<Target 
                 let mut elapsed = Duration::ZERO;
                 for _ in 0..iterations {
                     replies.clear();
-                    elapsed += node.exchange(batch.as_bytes(), 1, &mut replies);
+                    elapsed += node.exchange(batch.as_bytes(), &mut replies);
                     contender.check(&replies);
                 }
                 elapsed
@@ -47,6 +46,7 @@ fn ping_pong(criterion: &mut Criterion, contenders: &[(&str, impl Deref<Target =
     let message = echo(MESSAGE_IDS.start);
     let mut group = criterion.benchmark_group("pipe/pingpong");
     for (name, contender) in contenders {
+        // The node starts on first use, so that a filter which skips the benchmark also skips the build.
         let mut node = None;
         group.bench_function(*name, |bencher| {
             let node = node.get_or_insert_with(|| contender.start());

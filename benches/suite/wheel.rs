@@ -15,7 +15,7 @@ const TIMERS_PER_ITERATION: u32 = 1024;
 /// A timer queue. Timers with equal deadlines must fire in the order in which they were armed.
 trait Timers: Default {
     fn arm(&mut self, at: u64, timer: u32);
-    fn next(&self) -> Option<u64>;
+    fn next_deadline(&self) -> Option<u64>;
     fn pop(&mut self, now: u64) -> Option<u32>;
 }
 
@@ -24,7 +24,7 @@ impl Timers for Wheel<u32> {
         Wheel::arm(self, Time::from_nanos(at), timer);
     }
 
-    fn next(&self) -> Option<u64> {
+    fn next_deadline(&self) -> Option<u64> {
         self.deadline().map(Time::as_nanos)
     }
 
@@ -45,12 +45,12 @@ impl Timers for Heap {
         self.entries.push(Reverse((at, self.armed, timer)));
     }
 
-    fn next(&self) -> Option<u64> {
+    fn next_deadline(&self) -> Option<u64> {
         self.entries.peek().map(|Reverse((at, ..))| *at)
     }
 
     fn pop(&mut self, now: u64) -> Option<u32> {
-        if self.next()? > now {
+        if self.next_deadline()? > now {
             return None;
         }
         self.entries.pop().map(|Reverse((.., timer))| timer)
@@ -76,19 +76,25 @@ impl<T: Timers> Load<T> {
 
     /// Arms a timer for 1 to 1,049 ms from now. The delay is in whole microseconds, like the timers of real nodes.
     fn arm(&mut self, timer: u32) {
-        // This is Knuth's linear congruential generator, of which the highest 20 bits are used.
-        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        self.timers.arm(self.now + 1_000_000 + (self.random >> 44) * 1000, timer);
+        const MIN_DELAY_NANOS: u64 = 1_000_000;
+        let extra_micros = self.draw_20_bits();
+        self.timers.arm(self.now + MIN_DELAY_NANOS + extra_micros * 1000, timer);
     }
 
-    /// Fires timers in deadline order, and returns a hash of that order.
-    fn run(&mut self) -> u64 {
+    /// Advances Knuth's linear congruential generator, and returns its highest bits.
+    fn draw_20_bits(&mut self) -> u64 {
+        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.random >> (u64::BITS - 20)
+    }
+
+    /// Fires and rearms the timers of one iteration in deadline order, and returns a hash of that order.
+    fn fire_and_rearm(&mut self) -> u64 {
         let mut fired = 0;
         let mut hash = 0_u64;
         while fired < TIMERS_PER_ITERATION {
-            self.now = self.timers.next().expect("every timer is rearmed");
+            self.now = self.timers.next_deadline().expect("every timer is rearmed");
             while let Some(timer) = self.timers.pop(self.now) {
-                hash = hash.wrapping_mul(31).wrapping_add(timer.into());
+                hash = extend_hash(hash, timer);
                 self.arm(timer);
                 fired += 1;
             }
@@ -99,13 +105,17 @@ impl<T: Timers> Load<T> {
     /// Fires all timers, and returns a hash of the order in which they fired.
     fn drain(&mut self) -> u64 {
         let mut hash = 0_u64;
-        while let Some(at) = self.timers.next() {
+        while let Some(at) = self.timers.next_deadline() {
             while let Some(timer) = self.timers.pop(at) {
-                hash = hash.wrapping_mul(31).wrapping_add(timer.into());
+                hash = extend_hash(hash, timer);
             }
         }
         hash
     }
+}
+
+fn extend_hash(hash: u64, timer: u32) -> u64 {
+    hash.wrapping_mul(31).wrapping_add(timer.into())
 }
 
 fn arm<T: Timers>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &str) {
@@ -119,7 +129,17 @@ fn expire<T: Timers>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &str) 
 }
 
 pub(crate) fn bench(criterion: &mut Criterion) {
-    assert_eq!(Load::<Wheel<u32>>::new(TIMERS_PER_ITERATION).drain(), Load::<Heap>::new(TIMERS_PER_ITERATION).drain());
+    arm_and_expire(criterion);
+    for waiting in [32, 1024, 32_768] {
+        churn(criterion, waiting);
+    }
+}
+
+/// Times arming and expiring separately, after checking that both queues fire in the same order.
+fn arm_and_expire(criterion: &mut Criterion) {
+    let wheel_order = Load::<Wheel<u32>>::new(TIMERS_PER_ITERATION).drain();
+    let heap_order = Load::<Heap>::new(TIMERS_PER_ITERATION).drain();
+    assert_eq!(wheel_order, heap_order);
 
     let mut group = criterion.benchmark_group(format!("wheel/arm/{TIMERS_PER_ITERATION}"));
     group.throughput(Throughput::Elements(TIMERS_PER_ITERATION.into()));
@@ -132,10 +152,6 @@ pub(crate) fn bench(criterion: &mut Criterion) {
     expire::<Wheel<u32>>(&mut group, "ours");
     expire::<Heap>(&mut group, "binary_heap");
     group.finish();
-
-    for waiting in [32, 1024, 32_768] {
-        churn(criterion, waiting);
-    }
 }
 
 /// Times firing and rearming with `waiting` pending timers, after checking that both queues fire in the same order.
@@ -143,12 +159,12 @@ fn churn(criterion: &mut Criterion, waiting: u32) {
     let mut wheel = Load::<Wheel<u32>>::new(waiting);
     let mut heap = Load::<Heap>::new(waiting);
     for _ in 0..10 {
-        assert_eq!(wheel.run(), heap.run());
+        assert_eq!(wheel.fire_and_rearm(), heap.fire_and_rearm());
     }
 
     let mut group = criterion.benchmark_group(format!("wheel/churn/{waiting}"));
     group.throughput(Throughput::Elements(TIMERS_PER_ITERATION.into()));
-    group.bench_function("ours", |bencher| bencher.iter(|| wheel.run()));
-    group.bench_function("binary_heap", |bencher| bencher.iter(|| heap.run()));
+    group.bench_function("ours", |bencher| bencher.iter(|| wheel.fire_and_rearm()));
+    group.bench_function("binary_heap", |bencher| bencher.iter(|| heap.fire_and_rearm()));
     group.finish();
 }

@@ -117,7 +117,9 @@ fn ours(decode: impl Fn(&Message<'_>) -> Option<u64>) -> impl FnMut(&[u8]) -> Op
         buffer[..line.len()].copy_from_slice(line);
         reader.read(&mut buffer, line.len(), |message| {
             let message = message.ok()?;
-            Some(Summary::new(message.src, message.dest, message.msg_id.or(message.in_reply_to), decode(message)?))
+            let id = message.msg_id.or(message.in_reply_to);
+            let checksum = decode(message)?;
+            Some(Summary::new(message.src, message.dest, id, checksum))
         })
     }
 }
@@ -141,12 +143,14 @@ fn with_serde_json(line: &[u8]) -> Option<Summary> {
     summarize(serde_json::from_str(str::from_utf8(line).ok()?).as_ref().ok()?)
 }
 
+/// Returns a parser that copies each line first, because simd-json parses in place.
 fn with_simd_json() -> impl FnMut(&[u8]) -> Option<Summary> {
     let mut buffers = Buffers::default();
     let mut copy = Vec::new();
     move |line| {
         line.clone_into(&mut copy);
-        summarize(simd_json::serde::from_slice_with_buffers(&mut copy, &mut buffers).as_ref().ok()?)
+        let parsed = simd_json::serde::from_slice_with_buffers(&mut copy, &mut buffers);
+        summarize(parsed.as_ref().ok()?)
     }
 }
 

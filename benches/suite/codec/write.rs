@@ -53,7 +53,9 @@ struct Batch {
 
 /// A node that answers the next request with a batch of replies.
 #[derive(Debug, Default)]
-struct Repeater(Cell<Option<Batch>>);
+struct Repeater {
+    next_batch: Cell<Option<Batch>>,
+}
 
 impl Node for Repeater {
     type Request<'a> = Serde<()>;
@@ -66,7 +68,7 @@ impl Node for Repeater {
     }
 
     fn on_request(&mut self, from: ReplyTo, _: Serde<()>, out: &mut Outbox<Self>) {
-        let Batch { reply, style, count } = self.0.take().expect("a batch is set before each request");
+        let Batch { reply, style, count } = self.next_batch.take().expect("a batch is set before each request");
         for _ in 0..count {
             let to = *black_box(&from);
             match (style, black_box(&reply)) {
@@ -157,15 +159,17 @@ fn contender(name: &'static str, reply: Reply, mut write_batch: impl FnMut(u64, 
     Contender { name, run: Box::new(run) }
 }
 
+/// Returns a contender in which a real node writes each batch, as its answer to one request.
 fn ours(name: &'static str, reply: Reply, style: Style) -> Contender {
-    let mut node = BareNode::<Repeater>::with_options(());
-    node.feed(init(0, 1).as_bytes());
+    let mut host = BareNode::<Repeater>::with_options(());
+    host.feed(init(0, 1).as_bytes());
     let request = request(ADDRESS.in_reply_to, r#""type":"read""#);
     contender(name, reply, move |count, out| {
-        node.node().0.set(Some(Batch { reply, style, count }));
-        std::mem::swap(node.output(), out);
-        node.feed(request.as_bytes());
-        std::mem::swap(node.output(), out);
+        host.node().next_batch.set(Some(Batch { reply, style, count }));
+        // The node borrows `out` as its output buffer, so that the replies need no copy.
+        std::mem::swap(host.output(), out);
+        host.feed(request.as_bytes());
+        std::mem::swap(host.output(), out);
     })
 }
 
