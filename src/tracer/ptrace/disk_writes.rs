@@ -285,7 +285,7 @@ impl Tracer {
             Ok(follow_up) => follow_up,
             Err(error) => return Ok(Decision::failure(error)),
         };
-        // The touch comes second, because `follow_up` replaces the record of the call.
+        // The touch comes second, because `pass_with_follow_up` replaces the record of the call.
         let decision = self.pass_with_follow_up(thread, follow_up);
         let touch = Touch::Contents(allocation, open.status.len());
         self.touch_on_success(thread, vec![(Subject::Known(Box::new(open.status)), touch)]);

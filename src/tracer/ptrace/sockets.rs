@@ -238,7 +238,8 @@ impl Tracer {
         self.network.by_cookie(socket_cookie(socket).ok()?)
     }
 
-    /// Like [`Tracer::simulated`], for the first argument of a call. Also records where the program holds the socket.
+    /// Like [`Tracer::simulated_socket_id`], for the first argument of a call. Also records where the program holds the
+    /// socket.
     pub(super) fn record_socket_location(
         &mut self,
         thread: ThreadId,

@@ -260,14 +260,16 @@ pub(super) static TABLE: &[(&str, &[Syscall])] = &[
         call("restart_syscall", 219, 128, &[]).handled(Tracer::on_restart),
     ]),
     ("Clocks, timers and randomness", &[
-        call("clock_gettime", 228, 113, &[Clock, TimeOut]).handled(Tracer::clock_call).after(&[Tracer::refuse_unknown_clock]),
+        call("clock_gettime", 228, 113, &[Clock, TimeOut]).handled(Tracer::clock_call)
+            .after(&[Tracer::refuse_unknown_clock]),
         call("gettimeofday", 96, 169, &[Hex, Hex]).handled(Tracer::clock_call),
         call("time", 201, NONE, &[Hex]).handled(Tracer::clock_call),
         call("times", 100, 153, &[Hex]).handled(Tracer::clock_call),
         call("getrusage", 98, 165, &[Int, Hex]).handled(Tracer::clock_call),
         call("sysinfo", 99, 179, &[Hex]).handled(Tracer::clock_call),
         call("clock_getres", 229, 114, &[Clock, TimeOut]).handled(Tracer::on_clock_resolution).trap(CPU_CLOCK)
-            .after(&[Tracer::refuse_unknown_clock]).remark("It is trapped if the clock belongs to a process or a thread."),
+            .after(&[Tracer::refuse_unknown_clock])
+            .remark("It is trapped if the clock belongs to a process or a thread."),
         call("adjtimex", 159, 171, &[Hex]).handled(Tracer::adjust_call),
         call("clock_adjtime", 305, 266, &[Clock, Hex]).handled(Tracer::adjust_call),
         call("clock_settime", 227, 112, &[Clock, Time]).fails(libc::EPERM, UNPRIVILEGED),
