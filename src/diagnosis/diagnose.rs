@@ -101,7 +101,12 @@ pub enum ReplayPolicy {
 impl Diagnosis {
     /// Adds source lines to the findings and the trace of a failed test, and returns them. Ctrl-C cancels the replay.
     pub fn locate(&mut self, test: &FinishedTest<'_>, replay: ReplayPolicy) -> Locations {
-        if !self.has_failed || test.was_stopped() || !test.config.has_programs() {
+        // A stopped test gets no trace and no replay, even if it has failed.
+        if !self.has_failed || test.was_stopped() {
+            return Locations::default();
+        }
+        // Source lines come only from the user's processes.
+        if !test.config.has_programs() {
             return Locations::default();
         }
 
@@ -180,13 +185,14 @@ enum StoryTheme {
 
 impl StoryTheme {
     /// Returns the theme of a finding, or `None` if such a finding never has a story.
-    fn of_topic(test: &FinishedTest<'_>, topic: Topic) -> Option<Self> {
-        let is_of_majority = topic == Topic::FailedCheck && test.setting.stalled_majority.is_some();
-        let is_of_node = matches!(
+    fn from_topic(test: &FinishedTest<'_>, topic: Topic) -> Option<Self> {
+        // A stalled majority has no topic of its own.
+        let is_majority_stall = topic == Topic::FailedCheck && test.setting.stalled_majority.is_some();
+        let is_node_failure = matches!(
             topic,
             Topic::Crashed | Topic::Exception | Topic::Silent | Topic::Stopped | Topic::Fact | Topic::Assertion
         );
-        if is_of_node || is_of_majority {
+        if is_node_failure || is_majority_stall {
             Some(Self::Nodes)
         } else if matches!(topic, Topic::NotLinearizable | Topic::Vanished | Topic::Anomaly(_)) {
             Some(Self::Values)
@@ -196,7 +202,7 @@ impl StoryTheme {
     }
 
     /// Predicts the theme of a failure that has not been explained yet.
-    fn of_kind(kind: &FailureKind) -> Self {
+    fn from_kind(kind: &FailureKind) -> Self {
         if kind.source() == KindSource::Crash || kind.is_of(&[Check::Facts, Check::Assertions, Check::Progress]) {
             Self::Nodes
         } else {
@@ -215,18 +221,19 @@ impl StoryTheme {
 
 /// Returns whether a failure of this kind is worth running again for its story.
 pub fn may_have_story(config: &TestConfig, kind: &FailureKind) -> bool {
-    StoryTheme::of_kind(kind).has_story(config)
+    StoryTheme::from_kind(kind).has_story(config)
 }
 
 /// Returns whether a finding gets a story, because its theme has one and a short trace would not do.
 fn needs_story(test: &FinishedTest<'_>, topic: Topic, trace_length: usize) -> bool {
     let scenario = &test.config.scenario;
     let is_small_plan = scenario.plan().is_some() && scenario.operations() <= MAX_TRACED_OPERATIONS;
-    let is_long_crash_trace = topic == Topic::Crashed && trace_length > MAX_TRACE_OF_CRASH;
-    if is_small_plan && trace_length > 0 && !is_long_crash_trace {
+    let max_length = if topic == Topic::Crashed { MAX_TRACE_OF_CRASH } else { usize::MAX };
+    let is_trace_enough = is_small_plan && (1..=max_length).contains(&trace_length);
+    if is_trace_enough {
         return false;
     }
-    StoryTheme::of_topic(test, topic).is_some_and(|theme| theme.has_story(test.config))
+    StoryTheme::from_topic(test, topic).is_some_and(|theme| theme.has_story(test.config))
 }
 
 fn rows<'a>(trace: &ShortTrace<'a>, evidence: &Evidence<'a>, locations: &Locations) -> Vec<ReportLine> {
@@ -236,21 +243,21 @@ fn rows<'a>(trace: &ShortTrace<'a>, evidence: &Evidence<'a>, locations: &Locatio
 /// Explains a test that did not pass, without replaying it.
 pub fn explain(test: &FinishedTest<'_>, evidence: &Evidence<'_>, judgement: &Judgement) -> Findings {
     let mut findings = Findings::of(evidence, judgement.results(), test.config.rules.is_strict);
-    if let Some(assessment) = judgement.assessment()
-        && test.outcome.aborted_by.is_none()
-    {
-        let failed = assessment.not_passed().map(|it| CheckFailure { name: it.check.name(), reason: it.why.clone() });
-        findings.add_failed_checks(evidence, &failed.collect::<Vec<_>>());
+    // The checks of an aborted test may fail merely because faults were still active or final operations are missing.
+    if test.outcome.aborted_by.is_some() {
+        return findings;
+    }
+
+    if let Some(assessment) = judgement.assessment() {
+        let failures: Vec<_> =
+            assessment.not_passed().map(|it| CheckFailure { name: it.check.name(), reason: it.why.clone() }).collect();
+        findings.add_failed_checks(evidence, &failures);
     }
     findings
 }
 
-/// Extracts the part of the configuration that explanations need.
+/// Extracts the part of the configuration and of the outcome that explanations need.
 fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
-    let history_end_us =
-        if outcome.whole_history.is_some() { outcome.recording.closed_at.as_micros().try_into().ok() } else { None };
-    let required_trial = if config.needs_majority { outcome.extended.majority.as_ref() } else { None };
-
     RunInfo {
         workload: config.workload,
         nodes: config.nodes.clone(),
@@ -263,8 +270,8 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         has_slow_flood: outcome.extended.slow_flood.is_some(),
         endless_poll: outcome.endless_poll().map(str::to_owned),
         settled_at_ns: outcome.extended.settled_at.and_then(|at| at.as_nanos().try_into().ok()),
-        history_end_us,
-        stalled_majority: required_trial.and_then(StalledMajority::from_trial),
+        history_end_us: history_end_us(outcome),
+        stalled_majority: stalled_majority(config, outcome),
         has_power_loss: config.power_loss,
         tested: config.describe_nodes(),
         client_programs: client_programs(config, outcome),
@@ -273,6 +280,20 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         violations: locate::assertions::violations(config, outcome),
         fact_violations: outcome.extended.facts.as_ref().map(|facts| facts.violations.clone()).unwrap_or_default(),
     }
+}
+
+/// Returns the time at which the history ended, if the records go on to cover the checks after it.
+fn history_end_us(outcome: &Outcome) -> Option<i64> {
+    let covers_later_checks = outcome.whole_history.is_some();
+    if covers_later_checks { outcome.recording.closed_at.as_micros().try_into().ok() } else { None }
+}
+
+/// Returns the trial in which a majority did not serve, if the test required it to.
+fn stalled_majority(config: &TestConfig, outcome: &Outcome) -> Option<StalledMajority> {
+    if !config.needs_majority {
+        return None;
+    }
+    outcome.extended.majority.as_ref().and_then(StalledMajority::from_trial)
 }
 
 fn client_programs(config: &TestConfig, outcome: &Outcome) -> Option<ClientProgramInfo> {

@@ -313,15 +313,10 @@ impl ExplanationStep {
 
     /// Creates a step about a kill or a pause. If the kill was a power failure, the step says what it undid.
     fn outage(evidence: &Evidence<'_>, outage: &Outage) -> Self {
-        let is_power_failure =
-            evidence.setting.has_power_loss && outage.stop == OutageKind::Killed && !outage.is_fail_stop;
         let description = outage.describe_from_start();
-        let sentence = if !outage.undone.is_empty() {
-            format!("{description}. The kill was a power failure, which undid {}.", whole_list(&outage.undone))
-        } else if is_power_failure {
-            format!("{description}. The kill was a power failure, which can undo unsynced writes.")
-        } else {
-            format!("{description}.")
+        let sentence = match power_failure_effect(evidence, outage) {
+            Some(effect) => format!("{description}. The kill was a power failure, which {effect}."),
+            None => format!("{description}."),
         };
         Self::new(Claim::Outage, sentence).at(outage.from_us).on(&outage.node)
     }
@@ -381,6 +376,17 @@ impl StepFact {
         let sentence = self.sentence();
         ExplanationStep::new(Claim::Remark { fact: Box::new(self) }, sentence)
     }
+}
+
+/// Says which writes a power failure undid, or else that it can undo some. Returns `None` for any other outage.
+fn power_failure_effect(evidence: &Evidence<'_>, outage: &Outage) -> Option<String> {
+    if !outage.undone.is_empty() {
+        return Some(format!("undid {}", whole_list(&outage.undone)));
+    }
+
+    // In a fail-stop, the node exited by itself.
+    let is_injected_kill = outage.stop == OutageKind::Killed && !outage.is_fail_stop;
+    if is_injected_kill && evidence.setting.has_power_loss { Some("can undo unsynced writes".to_owned()) } else { None }
 }
 
 /// Returns a step such as `n1 acknowledged broadcast 4 (operation 57).`
@@ -468,13 +474,14 @@ impl ExplainedAnomalies {
 
     /// Returns whether a node has crashed, and the report has an anomaly that the crash cannot have caused.
     pub(crate) fn is_invalid_despite_crash(evidence: &Evidence<'_>, report: &dyn CheckReport) -> bool {
-        let has_crashes = !evidence.journal.crashes().is_empty();
-        let crash_follows_history = evidence.setting.history_end_us.is_some();
-        let is_report_reliable = crash_follows_history || evidence.workload_data().is_checkable_after_crash();
-        if !has_crashes || !is_report_reliable {
+        if evidence.journal.crashes().is_empty() {
             return false;
         }
-        report.verdict() == Verdict::False || report.extended_verdict() == Some(Verdict::False)
+
+        // The end of the history is recorded only if the test went on to the checks after it.
+        let crash_follows_history = evidence.setting.history_end_us.is_some();
+        let is_report_reliable = crash_follows_history || evidence.workload_data().is_checkable_after_crash();
+        is_report_reliable && (report.verdict() == Verdict::False || report.extended_verdict() == Some(Verdict::False))
     }
 
     /// Explains the checker's anomalies using the messages, or else using the history alone.
@@ -507,12 +514,19 @@ impl ExplainedAnomalies {
     /// Explains the checker's anomalies using the messages. Returns `None` if the workload's data cannot be traced, or
     /// if the nodes of the operations are unknown.
     fn from_messages(evidence: &Evidence<'_>, report: &dyn Any) -> Option<Self> {
+        // A checker that could not judge the history leaves an error in place of its report.
         if let Some(error) = report.downcast_ref::<CheckError>() {
             return Some(Self::explain_first([error], |error| unexplained::undecided(evidence, error)));
         }
         if !clients::are_nodes_known(evidence) {
             return None;
         }
+        Self::from_workload_report(evidence, report)
+    }
+
+    /// Passes a report to the explainer for the workload's data. Returns `None` if the data has no explainer, or if the
+    /// report is not of the type that the explainer reads.
+    fn from_workload_report(evidence: &Evidence<'_>, report: &dyn Any) -> Option<Self> {
         Some(match evidence.workload_data() {
             Data::Nothing => Self::from_echoes(evidence, report.downcast_ref()?),
             Data::Ids => ids::explain_anomalies(evidence, report.downcast_ref()?),

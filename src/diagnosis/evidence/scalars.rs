@@ -73,7 +73,8 @@ pub(super) fn visit_scalars(roles: &Roles, keying: Keying, record: &MessageRecor
 
     // Any field may hold the key of another field, so all keys come into scope before the first visit.
     let mut walk = Walk { keying, keys_in_scope: Vec::new(), visit };
-    let values = walk.push_sibling_keys(fields.iter().map(|(name, json)| BodyValue::new(json, role_of(name))));
+    let mut values: Vec<_> = fields.iter().map(|(name, json)| BodyValue::new(json, role_of(name))).collect();
+    walk.push_sibling_keys(&mut values);
     for (name, value) in fields.keys().zip(values) {
         walk.visit_field(&format!("{message_type}.{name}"), name, value, record);
     }
@@ -134,14 +135,12 @@ impl Walk<'_> {
         Some(self.keys_in_scope.len() - 1)
     }
 
-    /// Brings the siblings that can be keys into scope, and returns all siblings with their `key_index` set. This must
-    /// precede their visits, because a key may follow its value.
-    fn push_sibling_keys<'j>(&mut self, siblings: impl Iterator<Item = BodyValue<'j>>) -> Vec<BodyValue<'j>> {
-        let mut siblings: Vec<_> = siblings.collect();
-        for sibling in &mut siblings {
+    /// Brings the siblings that can be keys into scope, and sets their `key_index`. This must precede their visits,
+    /// because a key may follow its value.
+    fn push_sibling_keys(&mut self, siblings: &mut [BodyValue<'_>]) {
+        for sibling in siblings {
             sibling.key_index = self.push_key(sibling.json, sibling.role);
         }
-        siblings
     }
 
     /// Passes a scalar to the visitor, unless the protocol defines it as something other than a value.
@@ -177,9 +176,14 @@ impl Walk<'_> {
     /// elements are visited at `path[0]`, `path[1]` and so on.
     fn visit_array(&mut self, path: &str, array: &[Json], role: Option<Role>) {
         let role_of = |index| role?.of_element(index);
-        let elements = array.iter().enumerate().map(|(index, json)| BodyValue::new(json, role_of(index)));
+        let mut elements: Vec<_> =
+            array.iter().enumerate().map(|(index, json)| BodyValue::new(json, role_of(index))).collect();
+
         // In `{"9": [1, 4, 8]}`, the numbers are values of key 9, not keys for each other.
-        let elements = if path.ends_with(NUMERIC_NAME) { elements.collect() } else { self.push_sibling_keys(elements) };
+        let is_under_numeric_key = path.ends_with(NUMERIC_NAME);
+        if !is_under_numeric_key {
+            self.push_sibling_keys(&mut elements);
+        }
 
         let is_within_array = path.ends_with(']');
         let shared_path = format!("{path}[]");
@@ -197,7 +201,8 @@ impl Walk<'_> {
         let name_role = role.and_then(Role::of_names);
         let member_role = role.and_then(Role::of_members);
         let name_path = format!("{path}{{}}");
-        let values = self.push_sibling_keys(members.values().map(|json| BodyValue::new(json, member_role)));
+        let mut values: Vec<_> = members.values().map(|json| BodyValue::new(json, member_role)).collect();
+        self.push_sibling_keys(&mut values);
 
         for (name, value) in members.keys().zip(values) {
             // A name may itself be a value, or the key of its own member.

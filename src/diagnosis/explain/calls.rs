@@ -91,9 +91,12 @@ impl KvCall<'_> {
         if names_key(&self.key, workload_key) { Some(value) } else { None }
     }
 
-    /// Returns whether the call tried to store this item, alone or in a list.
+    /// Returns whether the call tried to store an item under its key, alone or in a list. An item without a key never
+    /// matches.
     pub(super) fn tries_to_store(&self, item: &TracedItem) -> bool {
-        let Some(attempted) = item.key.as_ref().and_then(|key| self.attempted_value(key)) else { return false };
+        let Some(key) = &item.key else { return false };
+        let Some(attempted) = self.attempted_value(key) else { return false };
+        // A call holds only valid JSON, so an item that does not parse equals nothing in it.
         let Ok(value) = item.value.parse::<Json>() else { return false };
         *attempted == value || attempted.as_array().is_some_and(|list| list.contains(&value))
     }
@@ -452,9 +455,10 @@ impl KeyOverwrite<'_> {
     /// Returns whether the write replaces an element of a list without extending it, or lowers a growing counter.
     fn undoes_old_write(&self) -> bool {
         if let (Json::Array(new), Json::Array(old)) = (self.new.value, self.old.value) {
-            let is_longer = new.len() > old.len();
-            let is_prefix = old.starts_with(new);
-            return !is_longer && !is_prefix;
+            let has_grown = new.len() > old.len();
+            // A prefix of the old list may lack elements, but replaces none.
+            let replaces_element = !old.starts_with(new);
+            return replaces_element && !has_grown;
         }
         // A value that is not an integer counts as lower than any integer.
         self.must_grow && self.new.value.as_i64() < self.old.value.as_i64()

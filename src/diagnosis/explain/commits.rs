@@ -100,6 +100,7 @@ fn unread_items(completion: &Op, database: &Json) -> Vec<TracedItem> {
     let mut unread = Vec::new();
     for read in txn_steps(&completion.value).filter(TxnStep::is_read) {
         let key = read.key.to_json();
+        // The history holds EDN and the map holds JSON. A result that does not convert cannot be compared.
         let Ok(returned) = read.value.to_json().parse::<Json>() else { continue };
         let Some(stored) = database.get(&key) else { continue };
 
@@ -127,11 +128,13 @@ fn interleaved(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txns: &[ClientOp<'
 fn conflict_between_keys(txn_calls: &[&KvCall<'_>], all_calls: &[&KvCall<'_>]) -> Option<Hint> {
     let first = txn_calls.first()?;
     let last = txn_calls.iter().rfind(|call| call.key != first.key)?;
-    let between = all_calls
-        .iter()
-        .filter(|other| (first.at_us..=last.at_us).contains(&other.at_us))
-        .filter(|other| txn_calls.iter().all(|call| call.request.id != other.request.id))
-        .find(|other| txn_calls.iter().any(|call| are_in_conflict(call, other)))?;
+    let span_us = first.at_us..=last.at_us;
+
+    let is_foreign = |other: &KvCall<'_>| txn_calls.iter().all(|call| call.request.id != other.request.id);
+    let conflicts_with_txn = |other: &KvCall<'_>| txn_calls.iter().any(|call| are_in_conflict(call, other));
+    let between =
+        all_calls.iter().find(|it| span_us.contains(&it.at_us) && is_foreign(it) && conflicts_with_txn(it))?;
+
     Some(Hint::KeyByKey {
         first: first.to_service_call(),
         last: last.to_service_call(),

@@ -93,6 +93,7 @@ impl<'a> WrongFinalRead<'a> {
             calls,
             read,
             node: evidence.node_of(read),
+            // The checker produces no report unless every final read is an integer.
             returned: read.value.as_int().unwrap_or_default(),
             acknowledged: acknowledged_adds(evidence).map(|add| add.delta).sum(),
         }

@@ -60,8 +60,12 @@ impl<'a> CrashGroup<'a> {
     /// Returns a clause such as `n0 crashed at 1.31 s (exit status: 1): KeyError: 'n1'`.
     fn summarize(&self, evidence: &Evidence<'_>) -> String {
         let nodes = node_list(&self.nodes, &evidence.setting.hosts());
-        let error = cause(&self.first.stderr_excerpt).map(|error| format!(": {error}")).unwrap_or_default();
-        format!("{nodes} crashed{} ({}){error}", self.time_phrase(evidence), self.first.status)
+        let when = self.time_phrase(evidence);
+        let CrashRecord { status, stderr_excerpt, .. } = self.first;
+        match cause(stderr_excerpt) {
+            Some(error) => format!("{nodes} crashed{when} ({status}): {error}"),
+            None => format!("{nodes} crashed{when} ({status})"),
+        }
     }
 
     /// Names all nodes of the group in the title, and shows the first crash in the steps.
@@ -87,18 +91,22 @@ fn crash_steps(evidence: &Evidence<'_>, crash: &CrashRecord) -> Vec<ExplanationS
 /// Lists possible triggers of a crash: a request without a reply, and the messages received just before the crash.
 fn trigger_steps(evidence: &Evidence<'_>, crash: &CrashRecord) -> Vec<ExplanationStep> {
     let requests = recent_requests(evidence, crash);
-    let mut steps = inputs_before_crash(evidence, crash);
-    let input_us = steps.first().and_then(|step| step.time_us);
+    let inputs = inputs_before_crash(evidence, crash);
+    let input_us = inputs.first().and_then(|step| step.time_us);
     let has_recent_input = input_us.is_some_and(|us| evidence.us(crash.at) - us < MAX_CRASH_DELAY_US);
 
-    if has_recent_input {
+    let suspect_request = if has_recent_input {
         // The input may explain the crash, so a request that is merely pending does not count.
-        if let Some(request) = requests.iter().find(|it| is_request_or_reply_dropped(evidence, it)) {
-            steps.insert(0, unanswered_step(evidence, crash, request));
-        }
-    } else if let Some(request) = requests.iter().find(|it| !is_answered_by(evidence, it, crash.at)) {
-        // Beside an unanswered request, an old input is too unlikely a trigger to show.
-        return vec![unanswered_step(evidence, crash, request)];
+        requests.iter().find(|it| is_request_or_reply_dropped(evidence, it))
+    } else {
+        requests.iter().find(|it| !is_answered_by(evidence, it, crash.at))
+    };
+    let Some(request) = suspect_request else { return inputs };
+
+    let mut steps = vec![unanswered_step(evidence, crash, request)];
+    // Beside an unanswered request, an old input is too unlikely a trigger to show.
+    if has_recent_input {
+        steps.extend(inputs);
     }
     steps
 }

@@ -60,12 +60,14 @@ impl FailedOperations {
 
     /// Files the explanation of a group under the group's effect on the verdict.
     fn add(&mut self, evidence: &Evidence<'_>, group: &FailureGroup<'_>, explanation: Explanation) {
-        let must_all_succeed = evidence.setting.is_total;
-        if is_ordinary(&group.error) && !must_all_succeed {
+        let may_refuse = !evidence.setting.is_total;
+        if may_refuse && is_ordinary(&group.error) {
+            // A correct node may return this error, so the group is set apart even if it is decisive.
             self.refused.push(Explanation { topic: Topic::Refused, ..explanation });
         } else if group.is_decisive {
             self.decisive.push(explanation);
         } else if group.malformed_reply.is_some() {
+            // Only the first malformed reply of a run is recorded, so at most one group has one.
             self.malformed = Some(explanation);
         } else {
             self.others.push(explanation);

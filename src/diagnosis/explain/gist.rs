@@ -112,15 +112,18 @@ impl Explanation {
         self.without_steps(|step| self.retells_trace(step) && !step.sites.iter().any(is_switch))
     }
 
-    /// Returns whether a step adds nothing to the trace of this explanation.
+    /// Returns whether a step adds nothing to the title and the trace of this explanation.
     fn retells_trace(&self, step: &ExplanationStep) -> bool {
         match step.claim {
             // The messages of a flood are its decisive events.
             Claim::Sent { .. } | Claim::Had => self.topic != Topic::Flood,
+            // The title names the value or the sum at issue, so the trace's rows for the operations suffice.
             Claim::Operation { .. } | Claim::Has | Claim::Lacks => {
                 self.value.is_some() || self.topic == Topic::WrongSum
             }
+            // The title above this remark already says that the nodes stopped replying.
             Claim::Remark { .. } => matches!(step.fact(), Some(StepFact::AnsweredNobody { .. })),
+            // These steps state a cause, and a trace has no row for a message that was never sent.
             Claim::NotSent | Claim::Outage => false,
         }
     }
@@ -132,16 +135,21 @@ impl Explanation {
         self.without_steps(|step| step.claim == Claim::Had && step.messages.iter().all(is_in_story))
     }
 
-    /// Removes steps, but keeps the main sites.
+    /// Returns a copy without some steps. A main site that would vanish with its step moves to the explanation itself.
     fn without_steps(&self, is_removed: impl Fn(&ExplanationStep) -> bool) -> Self {
         let mut shortened = self.clone();
         shortened.steps.retain(|step| !is_removed(step));
         for site in self.main_sites() {
-            if !shortened.sites.contains(&site) && shortened.steps.iter().all(|step| !step.sites.contains(&site)) {
+            if !shortened.has_site(&site) {
                 shortened.sites.push(site);
             }
         }
         shortened
+    }
+
+    /// Returns whether the explanation itself or one of its steps has a site.
+    fn has_site(&self, site: &Site) -> bool {
+        self.sites.contains(site) || self.steps.iter().any(|step| step.sites.contains(site))
     }
 
     /// Splits an explanation that is too long for the end of a report, and shortens the gist until it `fits`.

@@ -87,25 +87,40 @@ fn add_causes(
     ops: &[ClientOp<'_>],
     explanation: &mut Explanation,
 ) {
-    let Explanation { steps, hints, .. } = explanation;
     let completions: Vec<&Op> = ops.iter().filter_map(|op| op.completion).collect();
     let [first, second, ..] = completions[..] else { return };
 
-    if let Some(kill) = kill_before_repetition(evidence, &completions) {
-        // The kill goes between the steps of `first` and `second`.
-        steps.insert(1, ExplanationStep::outage(evidence, kill));
-        hints.extend(restart_hint(evidence, kill));
-    }
-
-    let problems = calls::problems_during(evidence, calls, run_problems, ops);
-    steps.extend(problems.first().map(|problem| problem.step.clone()));
-    hints.extend(calls::hints(&problems));
-    hints.extend(ops.iter().find_map(|op| failed_cas_hint(evidence, calls, *op)));
+    add_restart_cause(evidence, &completions, explanation);
+    add_service_causes(evidence, calls, run_problems, ops, explanation);
 
     // A pattern in the IDs is mentioned only if no event of the run accounts for the duplicate.
-    if hints.is_empty() {
-        hints.extend(clock_hint(evidence, first, second).or_else(|| same_sequence_hint(evidence, first, second)));
+    if explanation.hints.is_empty() {
+        let pattern = clock_hint(evidence, first, second).or_else(|| same_sequence_hint(evidence, first, second));
+        explanation.hints.extend(pattern);
     }
+}
+
+/// Adds the kill after which a node repeated an ID, if any, to an explanation whose steps list the `completions`.
+fn add_restart_cause(evidence: &Evidence<'_>, completions: &[&Op], explanation: &mut Explanation) {
+    if let Some(kill) = kill_before_repetition(evidence, completions) {
+        // The kill happened between the first two completions.
+        explanation.steps.insert(1, ExplanationStep::outage(evidence, kill));
+        explanation.hints.extend(restart_hint(evidence, kill));
+    }
+}
+
+/// Adds hints about the service calls that went wrong during `ops`, and the earliest problem as an example.
+fn add_service_causes(
+    evidence: &Evidence<'_>,
+    calls: &[KvCall<'_>],
+    run_problems: &[CallProblem],
+    ops: &[ClientOp<'_>],
+    explanation: &mut Explanation,
+) {
+    let problems = calls::problems_during(evidence, calls, run_problems, ops);
+    explanation.steps.extend(problems.first().map(|problem| problem.step.clone()));
+    explanation.hints.extend(calls::hints(&problems));
+    explanation.hints.extend(ops.iter().find_map(|op| failed_cas_hint(evidence, calls, *op)));
 }
 
 /// If a single node generated all copies of an ID, returns a kill of that node between the first two.

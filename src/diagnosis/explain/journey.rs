@@ -86,20 +86,29 @@ impl<'a> TracedValue<'a> {
 
     /// Explains how the value reached each node.
     pub(super) fn explain_path(&self, evidence: &Evidence<'_>, name: &str) -> Explanation {
-        let first_add = self.adds.first().copied();
-        let invoked_us = first_add.map_or(0, ClientOp::start_us);
-
-        let mut steps = Vec::from_iter(first_add.map(|add| invocation_step(evidence, add, name)));
-        steps.extend(self.journey.hop_steps(evidence, invoked_us));
-        steps.extend(self.journey.unknown_source(evidence));
-        if !self.is_traceable && evidence.has_server_messages() {
-            steps.push(StepFact::ValuesNotVisible.step());
+        let mut steps = Vec::new();
+        if let Some(&add) = self.adds.first() {
+            steps.push(invocation_step(evidence, add, name));
+            steps.extend(self.spread_steps(evidence, add.start_us()));
+            steps.extend(completion_step(evidence, add, name));
+        } else {
+            // Without an add, delays count from the start of the history.
+            steps.extend(self.spread_steps(evidence, 0));
         }
-        steps.extend(first_add.and_then(|add| completion_step(evidence, add, name)));
         steps.sort_by_key(ExplanationStep::time_order);
 
         let title = format!("how value {name} spread");
         Explanation { value: Some(name.to_owned()), ..Explanation::new(Topic::Journey, title, steps) }
+    }
+
+    /// Lists the value's hops with their delays since `invoked_us`, and remarks on hops that the journal does not show.
+    fn spread_steps(&self, evidence: &Evidence<'_>, invoked_us: i64) -> Vec<ExplanationStep> {
+        let mut steps = self.journey.hop_steps(evidence, invoked_us);
+        steps.extend(self.journey.unknown_source(evidence));
+        if !self.is_traceable && evidence.has_server_messages() {
+            steps.push(StepFact::ValuesNotVisible.step());
+        }
+        steps
     }
 }
 

@@ -52,27 +52,33 @@ struct LogFinding<'a> {
 
 /// Explains all anomalies, starting with those that decide the verdict and are most likely to be the root cause.
 pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedAnomalies {
-    let mut findings: Vec<_> = report.anomalies().flat_map(|anomaly| findings_of(report, anomaly)).collect();
+    let findings: Vec<_> = report.anomalies().flat_map(|anomaly| findings_of(report, anomaly)).collect();
     if findings.is_empty() {
+        // The caller then falls back on the checker's paragraphs, which cover the wrong commits too.
         return ExplainedAnomalies::default();
     }
-    findings.sort_by_key(|it| (it.anomaly.is_allowed(), it.rank));
-    let decisive_count = findings.iter().take(MAX_EXPLAINED).filter(|it| !it.anomaly.is_allowed()).count();
+    let mut explained = explain_findings(evidence, findings);
 
-    // Every finding gets an explanation, up to the limit, so the decisive explanations come first as well.
-    let mut explained = ExplainedAnomalies { decisive: decisive_count, ..explain_findings(evidence, findings) };
     // Wrong commits fail a test with `--strict`, so they go between the decisive and the allowed anomalies.
-    explained.explanations.splice(decisive_count..decisive_count, explain_wrong_commits(report));
+    let allowed = explained.explanations.split_off(explained.decisive);
+    explained.explanations.extend(explain_wrong_commits(report));
+    explained.explanations.extend(allowed);
     explained
 }
 
-/// Explains the first `MAX_EXPLAINED` findings in their order, and counts the rest.
+/// Explains up to `MAX_EXPLAINED` findings, the decisive ones first and then by rank, and counts the rest.
 fn explain_findings<'a>(evidence: &'a Evidence<'a>, mut findings: Vec<LogFinding<'a>>) -> ExplainedAnomalies {
+    findings.sort_by_key(|it| (it.anomaly.is_allowed(), it.rank));
+    // Every finding within the limit gets an explanation, so this also counts the decisive explanations.
+    let decisive = findings.iter().take(MAX_EXPLAINED).filter(|it| !it.anomaly.is_allowed()).count();
+
     let calls = calls::reconstruct(evidence);
     let problems = calls::find_problems(evidence, &calls);
     let index = LogIndex::new(evidence);
     attach_journeys(&index, &mut findings);
-    ExplainedAnomalies::explain_first(findings, |it| it.explain(&index, &calls, &problems))
+
+    let explained = ExplainedAnomalies::explain_first(findings, |it| it.explain(&index, &calls, &problems));
+    ExplainedAnomalies { decisive, ..explained }
 }
 
 /// Returns the findings for the cases of one anomaly. Cases that name no log entry have none.
@@ -145,22 +151,31 @@ impl LogFinding<'_> {
     }
 
     /// Narrates the finding, and adds those of the problems in the run's service calls that may have caused it.
+    /// Returns `None` if the case is about no entry.
     fn explain(&self, index: &LogIndex<'_>, calls: &[KvCall<'_>], run_problems: &[CallProblem]) -> Option<Explanation> {
         let title = narrative::title(self.case, self.key, self.messages)?;
         let narrator = LogNarrator { index, key: self.key, journey: self.journey.as_ref() };
         let mut steps = narrator.case_steps(self.case, self.messages);
+
+        // The earliest problem serves as the example, and the hints give the counts.
         let problems = self.related_problems(index, calls, run_problems, &steps);
         steps.extend(problems.first().map(|problem| problem.step.clone()));
 
-        let main_hint = self.never_stored_hint(index, calls).or_else(|| self.offset_hint(index));
-        let mut hints = Vec::from_iter(main_hint);
-        hints.extend(calls::hints(&problems));
         Some(Explanation {
             key: Some(unquoted(self.key)),
             value: self.main_message().map(Value::to_json),
-            hints,
+            hints: self.hints(index, calls, &problems),
             ..Explanation::new(Topic::Anomaly(self.anomaly.name()), title, steps)
         })
+    }
+
+    /// Returns at most one hint about the entries themselves, followed by the hints about the related `problems`.
+    fn hints(&self, index: &LogIndex<'_>, calls: &[KvCall<'_>], problems: &[CallProblem]) -> Vec<Hint> {
+        // A value that was never stored is a cause, whereas wrong offsets may be only its symptom.
+        let main_hint = self.never_stored_hint(index, calls).or_else(|| self.offset_hint(index));
+        let mut hints = Vec::from_iter(main_hint);
+        hints.extend(calls::hints(problems));
+        hints
     }
 
     /// Returns the problems in the service calls during the finding's sends, and during a suspect poll in its `steps`.

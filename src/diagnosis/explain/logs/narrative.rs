@@ -86,8 +86,11 @@ impl LogNarrator<'_> {
             }
             LogCase::PrecommittedRead { op, .. } => vec![self.event_step(op, "The operation completed")],
             LogCase::Sequence(pair) => self.sequence_steps(pair),
-            LogCase::LostWrite { value, max_read, .. } => self.never_polled_steps(value, max_read.as_deref()),
-            LogCase::Unseen(_) => messages.iter().flat_map(|message| self.never_polled_steps(message, None)).collect(),
+            LogCase::LostWrite { value, max_read: Some(furthest_poll), .. } => {
+                self.passed_over_steps(value, furthest_poll)
+            }
+            LogCase::LostWrite { value, max_read: None, .. } => self.unseen_steps(value),
+            LogCase::Unseen(_) => messages.iter().flat_map(|message| self.unseen_steps(message)).collect(),
             LogCase::CycleExists { .. } | LogCase::EmptyGraph => Vec::new(),
         }
     }
@@ -147,17 +150,36 @@ impl LogNarrator<'_> {
         steps
     }
 
-    /// Explains operations that skipped entries or went backward, and shows the sends of the skipped entries.
+    /// Explains operations that skipped entries or went backward: first the skipped entries, and then the operations.
     fn sequence_steps(&self, pair: &MessagePair) -> Vec<ExplanationStep> {
-        let MessagePair { values: [_, second_value], skipped, ops, .. } = pair;
-        let mut steps: Vec<_> = skipped.iter().take(MAX_LISTED).flat_map(|message| self.send_steps(message)).collect();
-        let Some((last_op, earlier_ops)) = ops.split_last() else { return steps };
+        let mut steps = self.skipped_entry_steps(pair);
+        steps.extend(self.pair_operation_steps(pair));
+        steps
+    }
 
-        if let Some(message) = skipped.first() {
-            steps.extend(self.missing_receipt_steps(message, last_op));
+    /// Shows the sends of the entries between a pair's values, and why the node that skipped them lacked the first.
+    fn skipped_entry_steps(&self, pair: &MessagePair) -> Vec<ExplanationStep> {
+        let MessagePair { skipped, ops, .. } = pair;
+        let mut steps: Vec<_> = skipped.iter().take(MAX_LISTED).flat_map(|message| self.send_steps(message)).collect();
+
+        // Only the first skipped entry is traced. The last operation has the value after the gap.
+        if let Some(traced_message) = skipped.first()
+            && let Some(skipping_op) = ops.last()
+        {
+            steps.extend(self.missing_receipt_steps(traced_message, skipping_op));
         }
-        steps.extend(earlier_ops.iter().map(|op| self.activity_step(pair, op)));
-        steps.extend(self.quote_reply(last_op, second_value));
+        steps
+    }
+
+    /// Describes a pair's operations in order. The pair's second value is the one out of sequence, and belongs to the
+    /// last operation, so only that operation's reply is quoted.
+    fn pair_operation_steps(&self, pair: &MessagePair) -> Vec<ExplanationStep> {
+        let MessagePair { values: [_, misplaced_value], ops, .. } = pair;
+        let Some((last_op, earlier_ops)) = ops.split_last() else { return Vec::new() };
+
+        let mut steps: Vec<_> = earlier_ops.iter().map(|op| self.activity_step(pair, op)).collect();
+        // A reply precedes the completion of its operation.
+        steps.extend(self.quote_reply(last_op, misplaced_value));
         steps.push(self.activity_step(pair, last_op));
         steps
     }
@@ -189,23 +211,45 @@ impl LogNarrator<'_> {
         Some(poll.step(self.index.evidence, entry.offset))
     }
 
-    /// Explains why no poll returned an acknowledged entry. `furthest_poll` is given if polls moved past the entry.
-    fn never_polled_steps(&self, message: &Value, furthest_poll: Option<&Op>) -> Vec<ExplanationStep> {
-        let blamed = self.blamed_poll(message);
-        let skipping_poll = match (furthest_poll, blamed) {
-            (None, _) => None,
-            // The furthest poll may not have asked for the entry's offset, whereas the blamed poll did.
-            (Some(_), Some(blamed)) => Some(blamed.poll.end),
-            (Some(furthest), None) => Some(furthest),
+    /// Explains an acknowledged entry that no poll returned, although `furthest_poll` moved past it.
+    fn passed_over_steps(&self, message: &Value, furthest_poll: &Op) -> Vec<ExplanationStep> {
+        // The furthest poll may not have asked for the entry's offset, whereas the blamed poll did.
+        let (skipping_poll, omission) = match self.blamed_poll(message) {
+            Some(blamed) => (blamed.poll.end, self.blamed_poll_steps(message, blamed)),
+            None => (furthest_poll, vec![self.progress_step(furthest_poll, &value_phrase(message))]),
         };
+        let replication = self.never_received_steps(message, skipping_poll);
+        self.never_polled_steps(message, replication, omission)
+    }
 
+    /// Explains an acknowledged entry that no poll returned, where the checker names no poll that moved past it.
+    fn unseen_steps(&self, message: &Value) -> Vec<ExplanationStep> {
+        let replication = match self.journey {
+            Some(journey) => journey.holder_steps(self.index.evidence, &value_phrase(message)),
+            None => self.untraceable_steps(),
+        };
+        let omission = match self.blamed_poll(message) {
+            Some(blamed) => self.blamed_poll_steps(message, blamed),
+            None => Vec::from_iter(self.last_poll_step()),
+        };
+        self.never_polled_steps(message, replication, omission)
+    }
+
+    /// Assembles the account of an entry that no poll returned. The `replication` steps show how far the entry spread,
+    /// and the `omission` steps show a poll that lacked it.
+    fn never_polled_steps(
+        &self,
+        message: &Value,
+        replication: Vec<ExplanationStep>,
+        omission: Vec<ExplanationStep>,
+    ) -> Vec<ExplanationStep> {
         let mut steps = self.send_steps(message);
         steps.extend(self.steps_after_acknowledgment(message));
-        steps.extend(self.replication_steps(message, skipping_poll));
+        steps.extend(replication);
         sort_by_time(&mut steps);
 
         // The steps about the polls conclude the account, whatever their times.
-        steps.extend(self.omission_steps(message, blamed, furthest_poll));
+        steps.extend(omission);
         steps.push(StepFact::InNoPoll { value: unquoted(message), polls: self.index.nonempty_polls }.step());
         steps
     }
@@ -236,44 +280,35 @@ impl LogNarrator<'_> {
         steps
     }
 
-    /// Shows why an entry never reached the node on which a poll skipped it. If no poll skipped the entry, lists the
-    /// servers that received it.
-    fn replication_steps(&self, message: &Value, skipping_poll: Option<&Op>) -> Vec<ExplanationStep> {
+    /// Shows why an entry never reached the node of a poll. Returns no steps if the entry reached it at any time.
+    fn never_received_steps(&self, message: &Value, poll: &Op) -> Vec<ExplanationStep> {
+        let Some(journey) = self.journey else { return self.untraceable_steps() };
         let evidence = self.index.evidence;
-        let Some(journey) = self.journey else {
-            let may_be_replicated = evidence.has_messages_between_nodes();
-            return if may_be_replicated { vec![StepFact::LogsNotVisible.step()] } else { Vec::new() };
-        };
-
-        let phrase = value_phrase(message);
-        let Some(poll) = skipping_poll else { return journey.holder_steps(evidence, &phrase) };
         let node = evidence.node_of(poll);
         if journey.first_receipt(node).is_some() {
             return Vec::new();
         }
-        journey.explain_missing(evidence, node, &phrase, poll.time_us())
+        journey.explain_missing(evidence, node, &value_phrase(message), poll.time_us())
     }
 
-    /// Shows one poll that omitted an entry: the blamed one, or else the one that got furthest, or else the last one.
-    fn omission_steps(
-        &self,
-        message: &Value,
-        blamed: Option<BlamedPoll<'_>>,
-        furthest_poll: Option<&Op>,
-    ) -> Vec<ExplanationStep> {
+    /// Remarks that entries cannot be recognized in the messages between nodes, if there are any such messages.
+    fn untraceable_steps(&self) -> Vec<ExplanationStep> {
+        let may_be_replicated = self.index.evidence.has_messages_between_nodes();
+        if may_be_replicated { vec![StepFact::LogsNotVisible.step()] } else { Vec::new() }
+    }
+
+    /// Quotes a blamed poll, and says that it did not return the message.
+    fn blamed_poll_steps(&self, message: &Value, BlamedPoll { poll, offset }: BlamedPoll<'_>) -> Vec<ExplanationStep> {
         let evidence = self.index.evidence;
         let phrase = value_phrase(message);
-        if let Some(BlamedPoll { poll, offset }) = blamed {
-            let sentence = |node: &str| format!("That poll on {node} did not return {phrase}");
-            vec![poll.step(evidence, offset), ExplanationStep::from_op(evidence, poll.end, sentence)]
-        } else if let Some(poll) = furthest_poll {
-            vec![self.progress_step(poll, &phrase)]
-        } else if let Some(last_poll) = self.index.polls(self.key).last() {
-            // The last poll shows what the clients asked for instead.
-            vec![last_poll.step(evidence, last_poll.exchange.from)]
-        } else {
-            Vec::new()
-        }
+        let sentence = |node: &str| format!("That poll on {node} did not return {phrase}");
+        vec![poll.step(evidence, offset), ExplanationStep::from_op(evidence, poll.end, sentence)]
+    }
+
+    /// Quotes the log's last poll, which shows the offset that the clients asked for in the end.
+    fn last_poll_step(&self) -> Option<ExplanationStep> {
+        let last_poll = self.index.polls(self.key).last()?;
+        Some(last_poll.step(self.index.evidence, last_poll.exchange.from))
     }
 
     /// Says how far a poll got in the log without returning the value that `phrase` refers to.
