@@ -33,6 +33,11 @@ impl Wanted {
     fn may_come_from(&self, host: usize, now: Time) -> bool {
         self.host == host && now <= self.until
     }
+
+    /// Returns whether the line that was completed at `stop` may be this report.
+    fn matches_line(&self, stop: &Stop<'_>, line_hash: u64) -> bool {
+        self.may_come_from(stop.node, stop.now) && self.line_hash == line_hash
+    }
 }
 
 impl ReportSearch {
@@ -71,13 +76,16 @@ impl ReportSearch {
         let ends_one_line = memchr::memchr_iter(b'\n', bytes).count() == 1;
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             append_truncated(line, piece);
-            if piece.ends_with(b"\n") {
-                let hash = fingerprint(line);
-                line.clear();
-                let expected = self.wanted.iter_mut().filter(|it| it.may_come_from(stop.node, stop.now));
-                for report in expected.filter(|it| it.line_hash == hash) {
-                    report.stack = if ends_one_line { read_stack() } else { Stack::new() };
-                }
+            if !piece.ends_with(b"\n") {
+                // The thread's next write continues this line.
+                return;
+            }
+            let line_hash = fingerprint(line);
+            line.clear();
+
+            // A host may print the same line repeatedly. The last write up to the report's time counts.
+            for report in self.wanted.iter_mut().filter(|it| it.matches_line(stop, line_hash)) {
+                report.stack = if ends_one_line { read_stack() } else { Stack::new() };
             }
         }
     }

@@ -24,12 +24,14 @@ struct PendingHandover {
 impl Handovers {
     /// Records that the thread with the stack `waker` has handed work to the thread `woken`.
     pub(super) fn add(&mut self, woken: i32, kind: Handover, waker: Stack) {
+        // The threads of a pool may swap their jobs, so `take` distrusts a pool once it has held unrelated writes.
         if kind == Handover::Stdout && self.has_unrelated_write(&waker) {
             self.has_overlapped = true;
         }
 
         // This wake-up supersedes an earlier one of the same thread through a queue.
-        self.pending.retain(|it| it.woken != woken || it.kind != Handover::Queue);
+        let is_superseded = |earlier: &PendingHandover| earlier.woken == woken && earlier.kind == Handover::Queue;
+        self.pending.retain(|it| !is_superseded(it));
         self.pending.push(PendingHandover { woken, kind, waker });
     }
 

@@ -104,7 +104,8 @@ impl<'a> Origins<'a> {
         self.at_write.least_shared_frames(stack).take(MAX_PLACES).collect()
     }
 
-    /// Returns the origin of a message whose write is in the sample.
+    /// Returns the origin of a message whose write is in the sample. The stack of the writing thread is preferred, and
+    /// that of its waker is the fallback.
     pub(super) fn origin_of(&self, write: &'a Write) -> MessageOrigin<'a> {
         let stack = match &write.stack {
             Ok(stack) => stack,
@@ -112,13 +113,16 @@ impl<'a> Origins<'a> {
         };
         let frames = self.places(stack);
         let Some(innermost) = frames.first() else {
+            // A stack has only the program's own frames, so this thread ran nothing but library code.
             return self.origin_by_waker(stack, &write.waker, NoOrigin::Library);
         };
+        // A line that writes every type of message says nothing about this one.
         if self.at_write.is_used_by_all(innermost) {
             let reason = NoOrigin::Shared { types: self.at_write.type_count(innermost) };
             return self.origin_by_waker(stack, &write.waker, reason);
         }
 
+        // If the writer may just print for its waker, either thread may have built the message.
         if self.may_be_output_thread(stack)
             && let Some(woken_at) = self.at_wake_up.least_shared_frames(&write.waker).next()
         {

@@ -250,6 +250,8 @@ impl Observer for StackRecorder {
             return;
         }
         self.wakes += 1;
+
+        // Not every wake-up hands over work. An unreadable process is noted when its write is inspected.
         if let Ok(Some((handover, stack))) = self.inspector.handover(thread.pid, &thread.registers) {
             self.handovers.entry(*node).or_default().add(woken, handover, stack);
         }

@@ -10,6 +10,7 @@ use gossip_gloomers_simulator::network::{MessageRecord, MuteRecord};
 use super::origins::{MessageOrigin, Origins};
 use super::recorder::{Moment, StackRecorder, Write};
 use super::sources::Sources;
+use crate::evidence::ClientOp;
 use crate::explain::{Claim, EventOrigin, Evidence, Explanation, ExplanationStep, Hint, NoOrigin, Site, SiteEvent};
 
 /// The maximum number of messages whose senders are looked up.
@@ -29,29 +30,28 @@ pub(super) fn message_ids_of_step(evidence: &Evidence<'_>, step: &ExplanationSte
     ids
 }
 
-/// Returns the IDs of the cited replies whose source lines say nothing about the bug.
-///
-/// Only the result of the last cited operation can show the anomaly, and a final read merely reports a state that went
-/// wrong earlier. The replies of an operation that did not succeed, and those that a hint names, are never routine.
+/// Returns the IDs of the cited replies whose source lines say nothing about the bug. These are the replies of the
+/// successful operations, apart from those that a hint names and the one that may show the anomaly.
 pub(super) fn routine_replies(evidence: &Evidence<'_>, explanation: &Explanation) -> Vec<u64> {
     let operations: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.operation(step.op?)).collect();
-    let last_index = operations.iter().filter_map(|it| it.completion.map(|end| end.index)).max();
-    let last_success = operations.iter().filter_map(|it| it.success()).find(|it| Some(it.index) == last_index);
-
     let mut relevant: Vec<_> = explanation.hints.iter().flat_map(Hint::messages).collect();
-    if let Some(completion) = last_success
-        && !completion.is_final()
-        && let Some(reply) = evidence.reply_of(completion.index)
-    {
-        relevant.push(reply.id);
-    }
+    relevant.extend(anomalous_reply_id(evidence, &operations));
 
-    let mut routine = Vec::new();
-    for operation in operations.into_iter().filter(|it| it.success().is_some()) {
-        routine.extend(evidence.exchange(operation).replies.iter().map(|reply| reply.id));
+    let successful = operations.into_iter().filter(|it| it.has_succeeded());
+    let replies = successful.flat_map(|operation| evidence.exchange(operation).replies);
+    replies.map(|reply| reply.id).filter(|id| !relevant.contains(id)).collect()
+}
+
+/// Returns the ID of the reply that may show the anomaly: that of the `cited` operation which completed last, if it
+/// succeeded.
+fn anomalous_reply_id(evidence: &Evidence<'_>, cited: &[ClientOp<'_>]) -> Option<u64> {
+    let last = cited.iter().max_by_key(|it| it.completion.map(|end| end.index))?;
+    let completion = last.success()?;
+    // A final read merely reports a state that went wrong earlier.
+    if completion.is_final() {
+        return None;
     }
-    routine.retain(|id| !relevant.contains(id));
-    routine
+    evidence.reply_of(completion.index).map(|reply| reply.id)
 }
 
 /// Returns up to [`MAX_MESSAGES`] messages from nodes that the explanations name, or whose IDs are in `traced`.
@@ -232,5 +232,6 @@ pub(super) fn write_of<'a>(
 /// to the checks that follow the history, which the journal omits.
 fn is_last_sender(evidence: &Evidence<'_>, record: &MessageRecord) -> bool {
     let mut since = evidence.journal.records().iter().rev().take_while(|it| it.sent >= record.sent);
-    since.all(|it| it.sent == record.sent && (it.src == record.src || !is_from_node(evidence, it)))
+    let is_from_other_node = |it: &MessageRecord| it.src != record.src && is_from_node(evidence, it);
+    !since.any(|it| it.sent > record.sent || is_from_other_node(it))
 }
