@@ -206,7 +206,7 @@ impl Findings {
 
     /// Returns whether an explanation bears on the `failures`, and says more than that operations did not succeed.
     fn has_definite_explanation(&self, failures: &[CheckFailure<'_>]) -> bool {
-        self.explanations.iter().any(|it| !is_incidental(it.topic, failures) && !it.topic.is_unsuccessful())
+        self.explanations.iter().any(|it| bears_on(it.topic, failures) && !it.topic.is_unsuccessful())
     }
 
     /// Inserts an important explanation at the front.
@@ -236,21 +236,20 @@ impl Findings {
         })
     }
 
-    /// Inserts an explanation of each failed check at the front, and demotes the unsuccessful operations.
-    ///
-    /// Does nothing if an existing finding is relevant to the checks. Missed requirements, and replicas or final reads
-    /// that differ, get their own explanations even then, because unsuccessful operations cannot explain them.
+    /// Inserts an explanation of each failed check at the front, and demotes the unsuccessful operations. Does nothing
+    /// if those operations may already explain the `failures`. Callers have ruled out a more definite explanation.
     fn lead_with_checks(&mut self, evidence: &Evidence<'_>, failures: &[CheckFailure<'_>]) {
         let disagreements: Vec<_> = failures.iter().map(|it| disagreement(evidence, it.name, &it.reason)).collect();
+        // Unsuccessful operations explain neither replicas or final reads that differ, nor missed requirements.
         let need_own_explanations = disagreements.iter().all(Option::is_some) || are_requirements(failures);
-        let has_relevant_finding = self.explanations.iter().any(|it| !is_incidental(it.topic, failures));
-        if has_relevant_finding && !need_own_explanations {
-            return;
-        }
+        let are_unexplained = !self.explanations.iter().any(|it| bears_on(it.topic, failures));
 
-        let added = failures.iter().zip(disagreements).map(|(failure, found)| explain_check(evidence, failure, found));
-        self.explanations.splice(..0, added);
-        self.demote_unsuccessful();
+        if need_own_explanations || are_unexplained {
+            let added =
+                failures.iter().zip(disagreements).map(|(failure, found)| explain_check(evidence, failure, found));
+            self.explanations.splice(..0, added);
+            self.demote_unsuccessful();
+        }
     }
 
     /// Moves the explanations of unsuccessful operations to the end, and counts exactly the others as important.
@@ -466,12 +465,18 @@ fn are_requirements(failures: &[CheckFailure<'_>]) -> bool {
     checks.all(|it| matches!(it.row().required_by, RequiredBy::Challenge | RequiredBy::Availability))
 }
 
-/// Returns whether a topic says nothing about the `failures`. In a valid history, an anomaly is only a warning.
-fn is_incidental(topic: Topic, failures: &[CheckFailure<'_>]) -> bool {
-    let mut checks = failures.iter().filter_map(CheckFailure::check);
-    let is_history_invalid = checks.any(|it| matches!(it.row().subject, Subject::History | Subject::Requested));
-    let is_warning = !is_history_invalid && matches!(topic, Topic::Anomaly(_) | Topic::Vanished);
-    is_warning || matches!(topic, Topic::Cost | Topic::Exception)
+/// Returns whether a finding with this topic may say something about the `failures`.
+fn bears_on(topic: Topic, failures: &[CheckFailure<'_>]) -> bool {
+    // A summary of the cost, or an exception without a known effect on clients, explains no failure.
+    if matches!(topic, Topic::Cost | Topic::Exception) {
+        return false;
+    }
+    // An anomaly is only a warning unless a check of the history failed.
+    if matches!(topic, Topic::Anomaly(_) | Topic::Vanished) {
+        let mut failed_checks = failures.iter().filter_map(CheckFailure::check);
+        return failed_checks.any(|it| matches!(it.row().subject, Subject::History | Subject::Requested));
+    }
+    true
 }
 
 /// Returns whether the `explanations` start with a crash, of which the others may be mere consequences. A run with a

@@ -31,10 +31,13 @@ fn has_list(record: &MessageRecord) -> bool {
         .is_ok_and(|body: Map<_, _>| body.values().any(serde_json::Value::is_array))
 }
 
-/// Returns the lists among the fields of a message, apart from the elements of a long list.
+/// Returns the lists among the fields of a message. A long list that the journal stores apart from the body appears
+/// empty.
 fn lists_in(record: &MessageRecord) -> Vec<Vec<Value>> {
+    // The parser rejects a body that is nested too deeply. Such a message contributes nothing to a hint.
     let Ok(body) = json::value(&record.body) else { return Vec::new() };
-    let lists = body.entries().unwrap_or_default().iter().filter_map(|(_, field)| field.items());
+    let fields = body.entries().unwrap_or_default();
+    let lists = fields.iter().filter_map(|(_, field)| field.items());
     lists.map(|items| items.map(Cow::into_owned).collect()).collect()
 }
 
@@ -212,7 +215,12 @@ pub(super) fn in_batch(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
     let node = evidence.node_of(read);
     let receipt = journey.first_receipt(node)?;
     let batch = lists_in(receipt.message).into_iter().find(|list| list.contains(value))?;
-    if batch.len() > MAX_BATCH || !batch.iter().any(|item| read_includes(read, item)) {
+    // The hint lists the whole batch.
+    if batch.len() > MAX_BATCH {
+        return None;
+    }
+    let has_kept_part = batch.iter().any(|item| read_includes(read, item));
+    if !has_kept_part {
         return None;
     }
 

@@ -381,13 +381,16 @@ fn is_culprit(violation: &RegisterViolation, operation: ClientOp<'_>) -> bool {
 }
 
 /// Replaces the process in a row of the checker's timeline with `node`. A row has the form `PROCESS CALL  BAR`, with at
-/// least two spaces before the bar.
+/// least two spaces before the bar. Returns `None` if the row has no process.
 fn relabel_row(row: &str, node: &str) -> Option<String> {
-    let (_process, call_and_bar) = row.split_once(' ')?;
-    // Process numbers differ in width, so the gap takes up the removed width to keep the bars aligned.
-    let removed_width = row.len() - call_and_bar.len();
-    let realigned = call_and_bar.replacen("  ", &" ".repeat(removed_width), 1);
-    Some(format!("{node:<4}{realigned}"))
+    const NODE_COLUMN_WIDTH: usize = 4;
+    const MIN_GAP: &str = "  ";
+
+    let (process, call_and_bar) = row.split_once(' ')?;
+    // Process numbers differ in width. The gap takes up the removed number and its space, so the bars stay aligned.
+    let gap = " ".repeat(process.len() + 1);
+    let realigned = call_and_bar.replacen(MIN_GAP, &gap, 1);
+    Some(format!("{node:<NODE_COLUMN_WIDTH$}{realigned}"))
 }
 
 /// Returns whether `node` may have learned of a write. It cannot have if the write's node contacted no other server.
@@ -407,8 +410,9 @@ fn is_primary(evidence: &Evidence<'_>, node: &str) -> bool {
     calls.any(|call| call.kind().as_deref() == Some("write"))
 }
 
-/// Returns a hint if no cas ever failed its comparison.
+/// Returns a hint if no cas ever failed its comparison, and too many succeeded for that to be chance.
 fn cas_never_refused(evidence: &Evidence<'_>) -> Option<Hint> {
+    // A cas on a missing key fails before it compares anything.
     let is_refusal = |end: &Op| end.kind == OpKind::Fail && error_of(end).as_deref() != Some("key-does-not-exist");
     if evidence.operations_named("cas").filter_map(|cas| cas.completion).any(is_refusal) {
         return None;

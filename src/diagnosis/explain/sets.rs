@@ -393,15 +393,16 @@ fn deliveries_step(node: &str, since_us: i64, messages: &[&MessageRecord]) -> Ex
     deliveries.step().with_messages(failed)
 }
 
+/// Says how long after the value's `acknowledgment` the last `read` without the value started.
 fn stale_read_step(evidence: &Evidence<'_>, read: ClientOp<'_>, acknowledgment: &Op) -> ExplanationStep {
     let completion = read.last_entry();
     let node = evidence.node_of(completion);
+    let op = completion.index;
+    let start = seconds(read.start_us());
+    let delay = duration(read.start_us() - acknowledgment.time_us());
     let sentence = format!(
-        "The last read without the value completed on {node} (operation {}). It started at {}, {} after the \
-         acknowledgment.",
-        completion.index,
-        seconds(read.start_us()),
-        duration(read.start_us() - acknowledgment.time_us())
+        "The last read without the value completed on {node} (operation {op}). \
+         It started at {start}, {delay} after the acknowledgment."
     );
     ExplanationStep::new(Claim::Lacks, sentence).at(completion.time_us()).on(node).with_op(completion)
 }

@@ -257,15 +257,14 @@ impl<'r> LabeledEdge<'r> {
         Some(KeyedWrite { key: proof.key.clone(), value: element.clone() })
     }
 
+    /// Returns a title for the whole cycle, if this edge stems from an append that was lost.
     fn lost_append_title(&self, evidence: &Evidence<'_>) -> Option<String> {
-        let KeyedWrite { key, value } = self.lost_append(evidence)?;
-        Some(format!(
-            "T{} had appended {} to key {} by {}, but no later read includes it",
-            self.after.number,
-            value.to_json(),
-            key.to_json(),
-            seconds(self.target.time_us())
-        ))
+        let append = self.lost_append(evidence)?;
+        let number = self.after.number;
+        let value = append.value.to_json();
+        let key = append.key.to_json();
+        let completed = seconds(self.target.time_us());
+        Some(format!("T{number} had appended {value} to key {key} by {completed}, but no later read includes it"))
     }
 }
 
@@ -467,11 +466,12 @@ fn receipt_step(
     let MessageRecord { id, src, .. } = receipt.message;
     let kind = receipt.message.kind()?;
     let order = if receipt_us <= reader.time_us() { "before" } else { "after" };
+    let value = write.value.to_json();
+    let key = write.key.to_json();
+    let op = reader.index;
     let sentence = format!(
-        "{node} first received {} for key {} from {src} (`{kind}`, message {id}), {order} it replied to operation {}.",
-        write.value.to_json(),
-        write.key.to_json(),
-        reader.index
+        "{node} first received {value} for key {key} from {src} (`{kind}`, message {id}), \
+         {order} it replied to operation {op}."
     );
     Some(ExplanationStep::new(Claim::Had, sentence).at(receipt_us).on(node).with_messages([*id]))
 }
