@@ -6,7 +6,7 @@
 mod candidates;
 mod sampling;
 
-use gossip_gloomers_simulator::judge::{EndsRun, FailureKind};
+use gossip_gloomers_simulator::judge::{EndsRun, Failure, FailureKind};
 use gossip_gloomers_simulator::regression::RegressionTest;
 use gossip_gloomers_simulator::runner::TestConfig;
 
@@ -79,8 +79,10 @@ impl RegressionMaker<'_> {
         }
 
         let minimal = &self.shrunk.minimal.config;
-        let run = self.run(minimal, &|found, _| minimal.ends_at(found) && kind.is_none_or(|wanted| wanted == found));
-        let JudgedRun { outcome, judgement } = run.ok_or(SearchAborted)?;
+        // The run ends early only where `gloomers test` would end it, and only at the wanted kind if one is given.
+        let is_wanted = |found: &FailureKind| kind.is_none_or(|wanted| wanted == found);
+        let ends_run = |found: &FailureKind, _: &Failure| minimal.ends_at(found) && is_wanted(found);
+        let JudgedRun { outcome, judgement } = self.run(minimal, &ends_run).ok_or(SearchAborted)?;
         Ok(RegressionTarget::from_run(&FinishedTest::new(minimal, outcome), &judgement, kind))
     }
 
@@ -130,16 +132,14 @@ impl RegressionMaker<'_> {
 
     /// Runs a candidate with one seed. Returns `None` if the caller has canceled.
     fn try_seed(&self, target: &RegressionTarget, candidate: &TestConfig, seed: u64) -> Option<SampledRun> {
-        let config = TestConfig {
-            seed,
-            expects_flood: target.expects_flood,
-            skips_post_checks: target.kind.precedes_post_checks(candidate) && !self.shrunk.minimal.is_late_crash,
-            ..candidate.clone()
-        };
+        // A late crash may occur only during the checks that follow the history, so those must run for it.
+        let skips_post_checks = target.kind.precedes_post_checks(candidate) && !self.shrunk.minimal.is_late_crash;
+        let config = TestConfig { seed, expects_flood: target.expects_flood, skips_post_checks, ..candidate.clone() };
+
         // Stop at the target failure, unless the test has required steps for single messages. Only a complete run shows
         // whether each of those steps matches a message.
-        let ends_run = |found: &FailureKind| *found == target.kind && !candidates::needs_message(&config);
-        let run = self.run(&config, &|found, _| ends_run(found))?;
+        let ends_run = |found: &FailureKind, _: &Failure| *found == target.kind && !candidates::needs_message(&config);
+        let run = self.run(&config, &ends_run)?;
         let cost = Cost { work: run.outcome.work, startup_work: run.outcome.startup_work };
         Some(SampledRun { is_hit: is_hit(target, &config, run), cost })
     }

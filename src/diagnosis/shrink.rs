@@ -233,16 +233,20 @@ impl VariantTester<'_> {
         let cost = Cost { work: run.outcome.work, startup_work: run.outcome.startup_work };
         (self.settings.after_run)(cost);
 
-        // In virtual time, a failure that cannot be replayed is of no use to the search.
-        let is_usable = !config.virtual_time || run.outcome.extended.is_reproducible;
-        let trial = if is_usable && self.goal.fits(&run.outcome, &run.judgement) {
+        let trial = if self.has_usable_failure(config, &run) {
             self.confirm_failure(config, run)?
-        } else if !skips_post_checks && run.judgement.assessment().is_some_and(Assessment::is_valid) {
+        } else if passes_all_checks(&variant, &run.judgement) {
             Trial::Valid
         } else {
             Trial::Other
         };
         Ok((trial, cost))
+    }
+
+    /// Returns whether a run has the wanted kind of failure. In virtual time, only a run that can be replayed counts.
+    fn has_usable_failure(&self, config: &TestConfig, run: &JudgedRun) -> bool {
+        let is_usable = !config.virtual_time || run.outcome.extended.is_reproducible;
+        is_usable && self.goal.fits(&run.outcome, &run.judgement)
     }
 
     /// Decides whether a run with the wanted kind of failure shows the original bug. May run the built-in nodes.
@@ -312,6 +316,11 @@ impl VariantTester<'_> {
 /// printed command gives, so it takes no shortcuts.
 fn is_quoted_in_report(config: &TestConfig) -> bool {
     config.scenario.plan().is_some() && config.scenario.operations() <= edits::SMALL
+}
+
+/// Returns whether a variant is known to be valid. One that skipped the checks after its history might fail them.
+fn passes_all_checks(variant: &TestConfig, judgement: &Judgement) -> bool {
+    !variant.skips_post_checks && judgement.assessment().is_some_and(Assessment::is_valid)
 }
 
 /// Returns whether a node crashed, or violated a fact or an assertion, only during the checks that follow a test. The

@@ -28,7 +28,7 @@ pub use story::Story;
 use crate::evidence::Evidence;
 use event::{Event, involves};
 use folding::{FoldRole, Folding};
-use rows::{RowWriter, TICK_US};
+use rows::{RowWriter, TICK_US, TextLength};
 
 /// The part of a trace that the user asked for.
 #[derive(Debug, Clone)]
@@ -50,9 +50,16 @@ impl Filter {
     }
 
     fn admits(&self, evidence: &Evidence<'_>, event: &Event<'_>) -> bool {
-        if !self.hosts.is_empty() && !self.hosts.iter().any(|host| event.concerns(host)) {
-            return false;
-        }
+        self.admits_hosts_of(event) && self.admits_time_of(evidence, event)
+    }
+
+    fn admits_hosts_of(&self, event: &Event<'_>) -> bool {
+        let wants_all_hosts = self.hosts.is_empty();
+        wants_all_hosts || self.hosts.iter().any(|host| event.concerns(host))
+    }
+
+    /// Returns whether an event happened at a wanted time. The arrival or the drop of a message counts too.
+    fn admits_time_of(&self, evidence: &Evidence<'_>, event: &Event<'_>) -> bool {
         let is_in_range = |time| self.times_us.contains(&evidence.us(time));
         is_in_range(event.at) || event.fates().iter().any(|(time, _)| is_in_range(*time))
     }
@@ -71,7 +78,7 @@ pub fn whole(evidence: &Evidence<'_>, places: &SendPlaces<'_>, filter: &Filter) 
         !is_setup_message && filter.admits(evidence, event)
     });
     let rows = folding::fold(&events, &vec![FoldRole::Other; events.len()], Folding::Transfers);
-    let writer = RowWriter { evidence, events: &events, places, focus: None };
+    let writer = RowWriter { evidence, events: &events, places, text_length: TextLength::Whole };
     rows.iter().map(|row| writer.text(row)).collect()
 }
 

@@ -61,7 +61,9 @@ pub(super) fn sites(
     let mut sites = Vec::new();
     let mut seen = BTreeSet::new();
     for suspicion in suspicions {
-        if seen.insert((&suspicion.node, suspicion.stuck_at_us)) {
+        // Several explanations may suspect the same node at the same time.
+        let is_new = seen.insert((&suspicion.node, suspicion.stuck_at_us));
+        if is_new {
             let stuck = stuck_groups(&Snapshots::of(evidence, suspicion), recorder);
             sites.extend(sites_of_largest(stuck, &suspicion.node, suspicion.stuck_at_us, sources));
         }

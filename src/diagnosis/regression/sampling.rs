@@ -91,6 +91,18 @@ impl Contender {
         Self { tally: SeedTally::default(), work: work + START_WORK, penalty }
     }
 
+    /// Counts a run. Only a miss adds to the work, so that a candidate that keeps hitting keeps its turn.
+    fn record(&mut self, run: &SampledRun) {
+        self.tally.record(run);
+        if !run.is_hit {
+            self.work += run.cost.work + START_WORK;
+        }
+    }
+
+    fn has_won(&self) -> bool {
+        self.tally.hits >= WANTED_HITS && self.tally.is_reliable()
+    }
+
     fn is_given_up(&self, effort: u64) -> bool {
         let SeedTally { runs, hits } = self.tally;
         let misses_per_hit = (runs - hits) / (hits + 1);
@@ -121,18 +133,19 @@ pub(super) fn sample(
     effort: u64,
     mut run: impl FnMut(usize, u32) -> Option<SampledRun>,
 ) -> Result<Option<usize>, SearchAborted> {
+    // Only misses count as waste. The limit applies separately to running them and to starting their programs.
+    let max_wasted = MAX_WASTED_WORK.saturating_mul(effort);
     let mut wasted = Cost::default();
-    while wasted.work.max(wasted.startup_work) < MAX_WASTED_WORK.saturating_mul(effort) {
+    while wasted.work < max_wasted && wasted.startup_work < max_wasted {
         let Some(index) = most_promising(contenders, effort) else { break };
         let contender = &mut contenders[index];
 
         let result = run(index, contender.tally.runs).ok_or(SearchAborted)?;
-        contender.tally.record(&result);
-        if contender.tally.hits >= WANTED_HITS && contender.tally.is_reliable() {
+        contender.record(&result);
+        if contender.has_won() {
             return Ok(Some(index));
         }
         if !result.is_hit {
-            contender.work += result.cost.work + START_WORK;
             wasted.work += result.cost.work;
             wasted.startup_work += result.cost.startup_work;
         }

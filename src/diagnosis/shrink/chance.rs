@@ -18,6 +18,9 @@ const SWITCH_WINDOW: Duration = Duration::from_secs(1);
 /// The maximum number of operations in a test for which suspensions are tried one by one.
 const MAX_OPERATIONS_FOR_SINGLE_SWITCHES: usize = 2 * SMALL;
 
+/// The maximum number of suspensions that are tried one by one.
+const MAX_SINGLE_SWITCHES: usize = SMALL;
+
 /// The time between racing operations once a delay decides their order. It is well below the usual timeouts.
 const SPACING: Duration = Duration::from_millis(10);
 
@@ -41,7 +44,7 @@ pub(super) fn with_less_jitter(test: &TestConfig, facts: &[OperationFacts]) -> V
     let operation_count = facts.len();
     let mut timings = vec![test.clone(), times::with_overlaps_aligned(test, facts)];
     if operation_count <= SMALL {
-        let all_at_once = times::at_one_instant(test, 0);
+        let all_at_once = times::all_at_once(test);
         let last_two_at_once = times::at_one_instant(test, operation_count.saturating_sub(2));
         timings.extend([
             hosts::with_own_clients(&all_at_once),
@@ -66,7 +69,7 @@ pub(super) fn with_pinned_order(test: &TestConfig, messages: &[(Link, MessageCho
     let steady_test = steady(&hosts::with_own_clients(test));
     let mut variants = with_one_late_message(&steady_test, messages);
     let slower = changed(&steady_test, |test| test.latency.mean_ms += 1);
-    let slower_and_simultaneous = times::at_one_instant(&slower, 0);
+    let slower_and_simultaneous = times::all_at_once(&slower);
     variants.extend([slower_and_simultaneous, slower]);
     variants
 }
@@ -103,18 +106,24 @@ fn late_latencies(test: &TestConfig) -> impl Iterator<Item = Duration> {
 /// The first variant has all recent switches. If the test has few operations, further variants each have a single
 /// switch, and start all operations at the same instant.
 pub(super) fn with_listed_switches(test: &TestConfig, switches: &[ScenarioStep]) -> Vec<TestConfig> {
-    let end = operations(test).last().map_or(Duration::MAX, |step| step.at + SWITCH_WINDOW);
-    let relevant: Vec<_> = switches.iter().filter(|step| step.at <= end).collect();
-    let recent = &relevant[relevant.len().saturating_sub(MAX_SWITCHES)..];
-
-    let mut variants = vec![with_switches(test, recent)];
+    let recent = recent_switches(test, switches);
+    let mut variants = vec![with_switches(test, &recent)];
     if test.scenario.operations() <= MAX_OPERATIONS_FOR_SINGLE_SWITCHES {
-        let simultaneous = steady(&hosts::with_own_clients(&times::at_one_instant(test, 0)));
-        for switch in recent.iter().rev().take(SMALL) {
+        // Without jitter, operations overlap only if different clients start them at the same instant.
+        let simultaneous = steady(&hosts::with_own_clients(&times::all_at_once(test)));
+        for switch in recent.iter().rev().take(MAX_SINGLE_SWITCHES) {
             variants.push(with_switches(&simultaneous, &[switch]));
         }
     }
     variants
+}
+
+/// Returns the last `MAX_SWITCHES` of the `switches` up to `SWITCH_WINDOW` after the start of the last operation.
+fn recent_switches<'a>(test: &TestConfig, switches: &'a [ScenarioStep]) -> Vec<&'a ScenarioStep> {
+    let end = operations(test).last().map_or(Duration::MAX, |step| step.at + SWITCH_WINDOW);
+    let mut recent: Vec<_> = switches.iter().rev().filter(|step| step.at <= end).take(MAX_SWITCHES).collect();
+    recent.reverse();
+    recent
 }
 
 /// Returns the test with these thread switches added as steps. Each step is moved back to the start of the preceding

@@ -29,7 +29,8 @@ pub(crate) struct ShrinkGoal {
 
 impl ShrinkGoal {
     /// Returns the goal for the `wanted` kind, or else for the finding that the run's report shows first, together with
-    /// its explanation. Returns `None` if the run shows no misbehavior that a smaller test could have.
+    /// its explanation. Returns `None` if the run shows no misbehavior that a smaller test could have, or if that
+    /// misbehavior has no explanation.
     pub(crate) fn from_run(
         test: &FinishedTest<'_>,
         judgement: &Judgement,
@@ -37,6 +38,7 @@ impl ShrinkGoal {
     ) -> Option<(Self, Explanation)> {
         let failures = failures_by_kind(&test.outcome, judgement);
         let leading = explain(test, &test.evidence(), judgement).first().cloned();
+
         let failed_kind = wanted.or_else(|| reported_kind(&failures, leading.as_ref(), test));
         let kind = match failed_kind {
             Some(kind) => kind.clone(),
@@ -49,9 +51,7 @@ impl ShrinkGoal {
         }
 
         // The report's leading explanation describes the kind if the kind was derived from it or has no competitor.
-        // A stalled majority has an explanation of its own, whatever the report starts with.
-        let is_from_report = wanted.is_none() && !kind.is_of(&[Check::Majority]);
-        let must_lead_report = is_from_report || is_only_finding(&kind, &failures, &test.outcome);
+        let must_lead_report = is_chosen_by_report(&kind, wanted) || is_only_finding(&kind, &failures, &test.outcome);
         let finding = if must_lead_report { leading? } else { explain_kind(&kind, test, judgement)? };
 
         let goal = Self {
@@ -131,6 +131,12 @@ fn reported_kind<'a>(
     Some(related.first().copied().unwrap_or(first_kind))
 }
 
+/// Returns whether the goal's `kind` stands for the report's leading explanation, as it does if no kind was `wanted`.
+fn is_chosen_by_report(kind: &FailureKind, wanted: Option<&FailureKind>) -> bool {
+    // A stalled majority has an explanation of its own, whatever the report starts with.
+    wanted.is_none() && !kind.is_of(&[Check::Majority])
+}
+
 /// Returns whether no other finding can precede this kind in the report on a run with these `failures`.
 fn is_only_finding(kind: &FailureKind, failures: &[(FailureKind, Failure)], outcome: &Outcome) -> bool {
     // After a failed restart or a stall of the whole cluster, the first explanation may be about something else.
@@ -146,6 +152,7 @@ fn is_only_finding(kind: &FailureKind, failures: &[(FailureKind, Failure)], outc
 fn explain_kind(kind: &FailureKind, test: &FinishedTest<'_>, judgement: &Judgement) -> Option<Explanation> {
     let evidence = test.evidence();
     let Failure { description, .. } = kind.find(&test.outcome, judgement)?;
+    // The search by topic below cannot find a stalled majority, which has only the generic topic `FailedCheck`.
     if kind.is_of(&[Check::Majority]) {
         return stalled_majority(&evidence, &description);
     }
@@ -160,21 +167,25 @@ fn explain_kind(kind: &FailureKind, test: &FinishedTest<'_>, judgement: &Judgeme
     Some(best.cloned().unwrap_or_else(|| failed_check(&evidence, description)))
 }
 
-/// For a run without a failed check, returns the first undecided check as the failure kind to preserve. `first` is the
-/// leading explanation of the run's report.
+/// For a run without a failed check, returns the first undecided check as the failure kind to preserve.
 ///
-/// Returns `None` if neither the check nor the explanation points at the nodes. The test may then just have been too
-/// short, too large, or too disturbed by its faults.
-fn undecided_kind(first: &Explanation, judgement: &Judgement) -> Option<FailureKind> {
-    let check = judgement.assessment()?.not_passed().find(|it| it.check != Check::Plan)?.check;
-    let is_vague = matches!(first.topic, Topic::FailedCheck | Topic::Cost | Topic::Exception)
-        || first.topic.is_unsuccessful()
-        || first.topic == Topic::EMPTY_GRAPH;
+/// Returns `None` if neither the check nor the report's `leading` explanation points at the nodes. The test may then
+/// just have been too short, too large, or too disturbed by its faults.
+fn undecided_kind(leading: &Explanation, judgement: &Judgement) -> Option<FailureKind> {
+    let assessment = judgement.assessment()?;
+    // The check `plan` only says that a step had no effect, which is no misbehavior of the nodes.
+    let check = assessment.not_passed().map(|it| it.check).find(|check| *check != Check::Plan)?;
+
     let is_check_of_nodes = matches!(check, Check::Progress | Check::Completed);
-    if is_vague && !is_check_of_nodes {
-        return None;
-    }
-    Some(FailureKind::of(check, ""))
+    let points_at_nodes = is_check_of_nodes || !is_vague(leading.topic);
+    if points_at_nodes { Some(FailureKind::of(check, "")) } else { None }
+}
+
+/// Returns whether an explanation of this topic leaves open whether the nodes misbehaved.
+fn is_vague(topic: Topic) -> bool {
+    matches!(topic, Topic::FailedCheck | Topic::Cost | Topic::Exception)
+        || topic.is_unsuccessful()
+        || topic == Topic::EMPTY_GRAPH
 }
 
 /// Returns the error code or the exception, if the explanation is about one.

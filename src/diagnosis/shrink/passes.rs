@@ -148,7 +148,7 @@ fn keep_cited_operations(search: &mut Search<'_>) -> Searched<bool> {
     let Some(prefix_length) = cited_prefix_length(best) else { return Ok(false) };
 
     let only_cited = retain(&best.listed, Class::Operation, |index| best.operations[index].is_cited);
-    let mut simultaneous = times::at_one_instant(&without_faults(&only_cited), 0);
+    let mut simultaneous = times::all_at_once(&without_faults(&only_cited));
     // A flood only becomes more expensive without jitter.
     if !search.rules.is_flood {
         simultaneous = chance::steady(&simultaneous);

@@ -9,6 +9,7 @@ use super::latency::LatencyThreshold;
 use super::passes::{FINISH, NEEDED_FAULTS, ROUND, ShrinkPass};
 use super::search::{Search, Searched};
 use crate::limits::EarlyStop;
+use crate::trials::SearchAborted;
 
 /// The number of parts into which the first round splits a list. A finer split costs many runs, so it waits until the
 /// other passes have had their turn.
@@ -58,13 +59,23 @@ impl Search<'_> {
         self.run_passes(FINISH)?;
 
         // Needless faults are removed last, because the report claims that the plan needs all remaining ones.
-        while self.run_passes(NEEDED_FAULTS)? {}
+        self.remove_needless_faults()?;
 
         // The search for a threshold lowers the latency, which only makes a flood more expensive to run.
         if self.rules.is_flood {
             return Ok(None);
         }
         self.counted("latency threshold", Self::latency_threshold)
+    }
+
+    /// Removes faults and choices until the plan needs all that remain. One removal may make another possible.
+    fn remove_needless_faults(&mut self) -> Searched {
+        loop {
+            let has_gained = self.run_passes(NEEDED_FAULTS)?;
+            if !has_gained {
+                return Ok(());
+            }
+        }
     }
 
     /// Shrinks a test in which too few operations succeeded. Even a correct node fails such a test if only its worst
@@ -108,6 +119,7 @@ impl Search<'_> {
         self.max_parts = COARSE_PARTS;
         let mut chance = ChanceCheck::Pending;
         loop {
+            // An abort is not passed on yet, because adapting to chance may extend the budget.
             let round = self.run_passes(ROUND);
             if chance == ChanceCheck::Pending {
                 chance = self.adapt_to_chance(&round)?;
@@ -123,22 +135,24 @@ impl Search<'_> {
             }
             self.prepare_next_round(has_gained);
         }
+
+        // Any extra seeds from adapting to chance apply only to the rounds.
         self.seeds = 1;
         Ok(())
     }
 
     /// Adapts the search if the last `round` ran out of work on a noisy plan, or left a large plan that depends on its
     /// seed. Only the first case resumes an aborted search, because `reduce_noise` extends the budget.
+    /// Returns `Pending` if the round gave no reason to check, so that the next round must ask again.
     fn adapt_to_chance(&mut self, round: &Searched<bool>) -> Searched<ChanceCheck> {
         let is_out_of_work = self.trials.early_stop == Some(EarlyStop::Work);
         if is_out_of_work && self.may_be_noisy() {
             self.reduce_noise()?;
             return Ok(ChanceCheck::Adapted);
         }
-        match *round {
-            Ok(has_gained) if self.resists_shrinking(has_gained) => self.adapt_if_seed_matters(),
-            _ => Ok(ChanceCheck::Pending),
-        }
+
+        let Ok(has_gained) = *round else { return Err(SearchAborted) };
+        if self.resists_shrinking(has_gained) { self.adapt_if_seed_matters() } else { Ok(ChanceCheck::Pending) }
     }
 
     /// Returns whether the plan is larger than expected: small after any round, and tiny once a round gains nothing.

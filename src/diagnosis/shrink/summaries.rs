@@ -14,8 +14,9 @@ const MAX_SUMMARIES: usize = 12;
 const MAX_CHARS: usize = 160;
 
 /// Returns descriptions such as `add 4 on n0` or `read on n1: 3`, in the order of completion. With client programs, a
-/// description is `add 4 by c0`.
+/// description is `add 4 by c0`. A test with more than `MAX_SUMMARIES` operations gets no descriptions.
 pub(super) fn summaries(outcome: &Outcome, config: &TestConfig) -> Vec<String> {
+    // One extra operation shows that there are too many, without collecting a long history.
     let mut operations: Vec<_> = ClientOp::all_in(&outcome.history).take(MAX_SUMMARIES + 1).collect();
     if operations.len() > MAX_SUMMARIES {
         return Vec::new();
@@ -32,13 +33,15 @@ fn summarize(config: &TestConfig, operation: ClientOp<'_>) -> String {
     let place = place(config, operation.invocation);
     let has_new_value = operation.success().is_some_and(|completion| completion.value != *argument);
 
-    let shows_argument = !argument.is_nil() && !has_new_value;
-    let mut summary =
-        if shows_argument { format!("{name} {} {place}", argument.to_json()) } else { format!("{name} {place}") };
-    let result_repeats_argument = shows_argument && operation.has_succeeded();
-    if !result_repeats_argument {
-        summary.push_str(&result_suffix(config, operation));
-    }
+    let summary = if argument.is_nil() || has_new_value {
+        let result = result_suffix(config, operation);
+        format!("{name} {place}{result}")
+    } else {
+        // The result of a success would only repeat the argument.
+        let result = if operation.has_succeeded() { String::new() } else { result_suffix(config, operation) };
+        let argument = argument.to_json();
+        format!("{name} {argument} {place}{result}")
+    };
     truncate_chars(&summary, MAX_CHARS)
 }
 

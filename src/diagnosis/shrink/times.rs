@@ -118,6 +118,11 @@ pub(super) fn with_overlaps_aligned(test: &TestConfig, facts: &[OperationFacts])
     })
 }
 
+/// Returns the test in which all operations start together with the first.
+pub(super) fn all_at_once(test: &TestConfig) -> TestConfig {
+    at_one_instant(test, 0)
+}
+
 /// Returns the test in which all operations from the one at index `from` start at the same instant.
 pub(super) fn at_one_instant(test: &TestConfig, from: usize) -> TestConfig {
     let instant = operations(test).nth(from).map_or(Duration::MAX, |step| step.at);

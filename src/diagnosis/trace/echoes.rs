@@ -33,16 +33,16 @@ pub(super) struct Echoes {
 impl Echoes {
     /// Indexes those of a node's `messages` that its `stderr` may repeat.
     pub(super) fn new<'a>(stderr: &Stderr, messages: impl Iterator<Item = &'a MessageRecord>) -> Self {
-        let longest_logged = stderr.text.lines().filter_map(split_label).map(|(_, body)| body.len()).max();
-        let max_bytes = MAX_LENGTH_RATIO * longest_logged.unwrap_or_default();
-        let loggable: Vec<_> = messages
-            .filter(|record| stderr.times.last().is_some_and(|last| record.sent <= *last + MAX_LEAD))
-            .filter(|record| record.body_length() <= max_bytes)
-            .collect();
+        // A message is skipped if it is too late or too long for any line of the log to repeat it.
+        let max_bytes = MAX_LENGTH_RATIO * longest_logged_body(stderr);
+        let is_in_time = |sent| stderr.times.last().is_some_and(|last_line| sent <= *last_line + MAX_LEAD);
+        let loggable: Vec<_> = messages.filter(|it| is_in_time(it.sent) && it.body_length() <= max_bytes).collect();
 
         let filler = FillerWords::new(&loggable);
         let content_of = |record: &MessageRecord| filler.strip_from(&record.body_prefix(max_bytes));
         let contents = loggable.iter().copied().map(content_of).collect();
+
+        // A node presumably logs every message with the labels that it uses for `init` and the reply.
         let init_contents: Vec<_> = init_exchange(&loggable).map(content_of).collect();
         let labels = label_words(stderr, &filler, &init_contents);
         Self { filler, labels, contents }
@@ -57,6 +57,11 @@ impl Echoes {
         });
         has_routine_label && self.contents.contains(&self.filler.strip_from(body))
     }
+}
+
+/// Returns the length in bytes of the longest text that follows a label, or 0 if there is none.
+fn longest_logged_body(stderr: &Stderr) -> usize {
+    stderr.text.lines().filter_map(split_label).map(|(_, body)| body.len()).max().unwrap_or_default()
 }
 
 /// Returns a node's first `init` and the reply.

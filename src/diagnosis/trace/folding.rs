@@ -53,6 +53,12 @@ pub(super) enum Folding {
     AcrossLinks,
 }
 
+/// The links whose events may share a row with an event.
+enum FoldScope {
+    OwnLink,
+    AllLinks,
+}
+
 /// The properties in which folded events agree.
 #[derive(PartialEq, Eq, Hash)]
 struct Likeness<'a> {
@@ -102,20 +108,27 @@ fn group_alike(events: &[Event<'_>], roles: &[FoldRole], folding: Folding) -> Ve
 /// Returns what an event must share with others to be folded, or `None` if it is not folded. Transfers are alike only
 /// within one `burst`.
 fn likeness<'a>(event: &Event<'a>, role: FoldRole, folding: Folding, burst: usize) -> Option<Likeness<'a>> {
-    let may_fold = match role {
-        FoldRole::Pinned => false,
-        FoldRole::FinalRequest | FoldRole::FinalReply => true,
-        FoldRole::Other => event.is_transfer() || folding != Folding::Transfers,
+    let link = match fold_scope(event, role, folding)? {
+        FoldScope::OwnLink => event.link(),
+        FoldScope::AllLinks => None,
     };
-    if !may_fold {
-        return None;
-    }
-
     let content = comparable_content(event, burst)?;
-    let is_per_link = role == FoldRole::Other && folding != Folding::AcrossLinks;
-    let link = if is_per_link { event.link() } else { None };
     let fates = event.fates().iter().map(|(_, fate)| fate.name()).collect();
     Some(Likeness { role, link, content, fates })
+}
+
+/// Returns how widely an event is folded, or `None` if it keeps its own row.
+const fn fold_scope(event: &Event<'_>, role: FoldRole, folding: Folding) -> Option<FoldScope> {
+    match role {
+        FoldRole::Pinned => None,
+        FoldRole::FinalRequest | FoldRole::FinalReply => Some(FoldScope::AllLinks),
+        FoldRole::Other => match folding {
+            Folding::Transfers if event.is_transfer() => Some(FoldScope::OwnLink),
+            Folding::Transfers => None,
+            Folding::PerLink => Some(FoldScope::OwnLink),
+            Folding::AcrossLinks => Some(FoldScope::AllLinks),
+        },
+    }
 }
 
 /// Returns a text that is equal for events that say the same, or `None` for a kind of event that is never folded.

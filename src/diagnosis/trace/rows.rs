@@ -33,12 +33,21 @@ const MAX_LOOKAHEAD: usize = 100;
 /// The places at which messages were sent, by the IDs of the messages.
 pub type SendPlaces<'a> = HashMap<u64, &'a Place>;
 
+/// How much of a long text a row shows.
+#[derive(Clone, Copy)]
+pub(super) enum TextLength<'a> {
+    Whole,
+    /// About `MAX_CHARS` characters, which keep the parts in `focus`.
+    Excerpt {
+        focus: &'a [Focus],
+    },
+}
+
 pub(super) struct RowWriter<'a> {
     pub(super) evidence: &'a Evidence<'a>,
     pub(super) events: &'a [Event<'a>],
     pub(super) places: &'a SendPlaces<'a>,
-    /// The parts of a long text that are kept. Without it, nothing is cut.
-    pub(super) focus: Option<&'a [Focus]>,
+    pub(super) text_length: TextLength<'a>,
 }
 
 impl<'a> RowWriter<'a> {
@@ -80,11 +89,11 @@ impl<'a> RowWriter<'a> {
         with_notes(description, &notes)
     }
 
-    /// Shortens a long text around the focus, if the writer has one.
+    /// Shortens a long text, unless the writer shows whole texts.
     fn cut(&self, text: &str) -> String {
-        match self.focus {
-            Some(focus) => excerpt(text, MAX_CHARS, focus),
-            None => text.to_owned(),
+        match self.text_length {
+            TextLength::Whole => text.to_owned(),
+            TextLength::Excerpt { focus } => excerpt(text, MAX_CHARS, focus),
         }
     }
 

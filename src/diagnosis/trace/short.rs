@@ -7,13 +7,16 @@ use super::events;
 use super::folding::{FoldRole, Folding, Row, fold};
 use super::marks::{MAX_SELECTED, TraceSubject, mark_cited, mark_selected, selected_messages};
 use super::ranks::{Rank, Ranking, Reason, is_final};
-use super::rows::{INDENT, RowWriter, SendPlaces};
+use super::rows::{INDENT, RowWriter, SendPlaces, TextLength};
 use crate::evidence::Evidence;
 use crate::excerpt::Focus;
 use crate::words::{counted, list, singular_or_plural};
 
 /// Starts the row of a cited event, or of a message that a step of the plan selected.
 pub const MARK: char = '>';
+
+/// The width of the mark and the space after it.
+const MARK_WIDTH: usize = 2;
 
 /// The number of other rows that a trace keeps, however many rows are marked.
 pub(super) const MIN_CONTEXT: usize = 12;
@@ -83,13 +86,17 @@ impl<'a> ShortTrace<'a> {
 
     /// Returns the rows, followed by a count of the events that no row stands for.
     pub fn lines(&self, evidence: &Evidence<'a>, places: &SendPlaces<'_>) -> Vec<String> {
-        let writer = RowWriter { evidence, events: &self.events, places, focus: Some(&self.focus) };
+        let text_length = TextLength::Excerpt { focus: &self.focus };
+        let writer = RowWriter { evidence, events: &self.events, places, text_length };
         let mut lines = Vec::new();
         for row in &self.rows {
             let mark = if self.events[row.shown].is_marked { MARK } else { ' ' };
             lines.push(format!("{mark} {}", writer.text(row)));
         }
-        lines.extend(self.footnotes(evidence).iter().map(|note| format!("  {:INDENT$}{note}", "")));
+
+        // A footnote leaves the columns of the mark and the time blank.
+        let indent = " ".repeat(MARK_WIDTH + INDENT);
+        lines.extend(self.footnotes(evidence).iter().map(|note| format!("{indent}{note}")));
         lines
     }
 

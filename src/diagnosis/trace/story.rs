@@ -13,7 +13,7 @@ use gossip_gloomers_simulator::network::{CrashRecord, MessageRecord};
 use super::entry::WritePath;
 use super::event::{Event, EventKind, position_of_record};
 use super::marks::{Citation, TraceSubject, mark_cited};
-use super::rows::{RowWriter, SendPlaces};
+use super::rows::{RowWriter, SendPlaces, TextLength};
 use super::short::MARK;
 use super::{events, notable};
 use crate::evidence::Evidence;
@@ -53,7 +53,8 @@ pub struct StoryRow {
 }
 
 impl Story {
-    /// Returns the story of a finding, unless the run has nothing to add to the events that the finding cites.
+    /// Returns the story that leads up to a finding. Returns `None` if no event shows the failure, or if the run has
+    /// nothing to add to the events that the finding cites.
     pub fn for_subject(evidence: &Evidence<'_>, subject: &TraceSubject) -> Option<Self> {
         let mut events = events::collect(evidence);
         let failure = mark_failure(evidence, &mut events, subject)?;
@@ -62,7 +63,8 @@ impl Story {
         let leads = StoryLeads::find(evidence, &events, subject, events[failure.position].at);
         let StorySelection { positions, omitted_faults } = select(evidence, &events, subject, failure, &leads)?;
 
-        let writer = RowWriter { evidence, events: &events, places: &SendPlaces::new(), focus: Some(&[]) };
+        let text_length = TextLength::Excerpt { focus: &[] };
+        let writer = RowWriter { evidence, events: &events, places: &SendPlaces::new(), text_length };
         let row = |position| StoryRow::new(&writer, position, leads.note(evidence, failure, position));
         Some(Self { rows: positions.into_iter().map(row).collect(), omitted_faults })
     }
