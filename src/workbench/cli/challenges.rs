@@ -325,14 +325,16 @@ fn junit_suite(submission: &Submission, runs: &[ChallengeRun], seed: u64) -> Sui
     }
 }
 
-/// Finds the programs to test.
+/// Finds the programs to test. Without a folder or a manifest, the only submission stands for the built-in nodes.
 fn find_submissions(arguments: &ChallengesArguments) -> Result<Vec<Submission>, ProgramsError> {
     let programs = match (arguments.bin_dir.as_slice(), &arguments.manifest) {
         ([], None) => None,
         ([], Some(file)) => Some(Programs::from_manifest(file)?),
+        // The parser refuses `--manifest` together with `--bin-dir`.
         ([folder], _) => Some(Programs::in_folder(folder)?.non_empty()?),
         (folders, _) => return class_submissions(folders),
     };
+    // A single submission needs a name only for its `JUnit` suite.
     Ok(vec![Submission { name: "gloomers.challenges".to_owned(), programs }])
 }
 
@@ -443,23 +445,11 @@ fn print_class_table(
 
     let mut notes = Vec::new();
     for submission in submissions {
-        write!(output.writer, "{}", table.name(&submission.name))?;
-        let mut met = 0;
-        for challenge in challenges {
-            // Show the unfinished row while the next challenge runs.
-            output.writer.flush()?;
-            let run = obtain_run(challenge, submission, output)?;
-            if matches!(run.result, Err(NotRun::Interrupted)) {
-                return writeln!(output.writer);
-            }
-
-            if run.is_met() {
-                met += 1;
-            }
-            notes.extend(class_notes(submission, &run));
-            write!(output.writer, "{}", table.cell(&run.challenge, run.result_or_grade()))?;
+        let row = print_class_row(obtain_run, submission, challenges, &table, output)?;
+        match row {
+            PrintedClassRow::Complete { notes: row_notes } => notes.extend(row_notes),
+            PrintedClassRow::Interrupted => return Ok(()),
         }
-        write!(output.writer, "{}", table.end(met))?;
     }
 
     write_notes(&notes, format, output)?;
@@ -467,6 +457,46 @@ fn print_class_table(
         write_unused(submission, format, output)?;
     }
     Ok(())
+}
+
+/// The result of printing one row of a class table.
+enum PrintedClassRow {
+    /// The row has all its cells. Its `notes` belong below the table.
+    Complete {
+        notes: Vec<String>,
+    },
+    Interrupted,
+}
+
+/// Prints the row of one submission, each cell as soon as its result is known.
+fn print_class_row(
+    obtain_run: &mut RunSource<'_>,
+    submission: &Submission,
+    challenges: &[&'static Challenge],
+    table: &ClassTable,
+    output: &mut Output<'_>,
+) -> io::Result<PrintedClassRow> {
+    write!(output.writer, "{}", table.name(&submission.name))?;
+
+    let mut notes = Vec::new();
+    let mut met = 0;
+    for challenge in challenges {
+        // Show the unfinished row while the next challenge runs.
+        output.writer.flush()?;
+        let run = obtain_run(challenge, submission, output)?;
+        if matches!(run.result, Err(NotRun::Interrupted)) {
+            writeln!(output.writer)?;
+            return Ok(PrintedClassRow::Interrupted);
+        }
+
+        if run.is_met() {
+            met += 1;
+        }
+        notes.extend(class_notes(submission, &run));
+        write!(output.writer, "{}", table.cell(&run.challenge, run.result_or_grade()))?;
+    }
+    write!(output.writer, "{}", table.end(met))?;
+    Ok(PrintedClassRow::Complete { notes })
 }
 
 /// Returns the notes on one cell of a class table: the reason why the run did not finish, or else its warnings.

@@ -303,21 +303,22 @@ impl<'a> CheckPlan<'a> {
             sent: evidence.map(Evidence::scenario_values).unwrap_or_default(),
             ..self.options.clone()
         };
-        // The journal's header describes the history only if the history comes from that run.
-        if run.is_some()
-            && let Some(evidence) = evidence
-        {
+        let Some(run) = run else {
+            // The history comes from no known run, so the header of a journal beside it does not describe it.
+            return HistoryRequirements { options, rules: self.rules.clone() };
+        };
+        if let Some(evidence) = evidence {
             options.is_partial = evidence.setting.settled_at_ns.is_some();
             options.has_one_node = evidence.setting.nodes.len() == 1;
         }
 
         // With only `--checker`, the history is judged as `custom`, so nothing of the run's workload applies.
         let has_only_checker = self.rules.checker.is_some() && !self.arguments.table.has("workload");
-        if !has_only_checker && let Some(run) = run {
-            self.inherit_options(run, &mut options);
-            return HistoryRequirements { options, rules: self.inherited_rules(run) };
+        if has_only_checker {
+            return HistoryRequirements { options, rules: self.rules.clone() };
         }
-        HistoryRequirements { options, rules: self.rules.clone() }
+        self.inherit_options(run, &mut options);
+        HistoryRequirements { options, rules: self.inherited_rules(run) }
     }
 
     /// Overwrites the `options` that the check takes from `run`.

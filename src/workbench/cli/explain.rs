@@ -325,18 +325,27 @@ fn all_findings(evidence: &Evidence<'_>, history: &History, folder: &Path) -> Fi
     findings
 }
 
-/// Runs the workload's checker on `history`, with the options that the run's journal records.
-fn check_again(evidence: &Evidence<'_>, history: &History) -> Box<dyn CheckReport> {
+/// Runs the workload's checker again, with the options and the excuses that the run's journal records.
+fn check_again(evidence: &Evidence<'_>, judged_history: &History) -> Box<dyn CheckReport> {
     let setting = evidence.setting;
     let options = recorded_checker_options(evidence);
 
+    // A layout tells the checker which node served each client, so that it can excuse the losses of killed nodes.
     let layout = Layout { nodes: &setting.nodes, concurrency: setting.concurrency };
     let layout_for_excuses = if setting.excuses_kills { Some(layout) } else { None };
+    check_with_trials(setting.workload, judged_history, history_with_trials(evidence), &options, layout_for_excuses)
+        .report
+}
 
-    // A test may end with trial operations on a majority of the nodes. Only the history in `evidence` includes them.
-    let may_have_trials = setting.history_end_us.is_some() && !setting.workload.descriptor().data.has_final_state();
-    let with_trials = if may_have_trials { Some(evidence.history) } else { None };
-    check_with_trials(setting.workload, history, with_trials, &options, layout_for_excuses).report
+/// Returns the run's whole history if it may end with trials, which test whether a majority of the nodes keeps serving.
+fn history_with_trials<'a>(evidence: &Evidence<'a>) -> Option<&'a History> {
+    let setting = evidence.setting;
+    // The runner tries a majority only in workloads without a final state.
+    if setting.workload.descriptor().data.has_final_state() {
+        return None;
+    }
+    let continued_after_judged_history = setting.history_end_us.is_some();
+    if continued_after_judged_history { Some(evidence.history) } else { None }
 }
 
 /// Returns the checker options that the run's journal records, with a time limit that starts now.

@@ -218,13 +218,16 @@ struct JudgedRepetition {
     known: Vec<FailureKind>,
 }
 
-/// Performs one of the runs of a test. Returns `None` after Ctrl-C.
+/// Performs one of the runs of a test. A known failure does not end the run. Returns `None` after Ctrl-C.
 fn run_once(test: &RegressionTest, config: &TestConfig, options: &RegressOptions) -> Option<JudgedRepetition> {
     let budget = || options.check_timeout.map_or(SearchBudget::Steps, time_limit);
     let is_known = |kind: &FailureKind, failure: &Failure| options.known.contains(kind, &failure.aliases);
     let ends_run = |kind: &FailureKind, failure: &Failure| !is_known(kind, failure);
+
+    // Without a limit on its work, a run stays unfinished only if it is interrupted.
+    let max_work = None;
     let JudgedRun { outcome, judgement } =
-        run_and_judge_within(config, None, budget, &ends_run, &interrupts::is_raised).ok()?;
+        run_and_judge_within(config, max_work, budget, &ends_run, &interrupts::is_raised).ok()?;
 
     let verdict = RunVerdict::of(config, &outcome, &judgement, &test.needs, &options.known);
     let failures = failures_by_kind(&outcome, &judgement);

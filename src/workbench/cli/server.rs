@@ -136,6 +136,7 @@ fn why_unreachable(node: &str, port: u16) -> Option<String> {
 
 /// Returns the process for one of the user's commands. It runs in the node's folder, and all its output is logged.
 fn shell(script: &str, arguments: &ServerArguments, InitBody { node_id, node_ids, .. }: &InitBody) -> Command {
+    // An `init` message lists every node, including its recipient.
     let index = node_ids.iter().position(|id| id == node_id).unwrap_or_default();
     let mut command = Command::new("/bin/sh");
     command.arg("-c").arg(script).stdin(Stdio::null()).stdout(io::stderr());

@@ -202,12 +202,18 @@ fn print_without_blocking(line: &str) {
     write_without_blocking(&stderr, &format!("{}{line}\n", if stderr.is_terminal() { "\n" } else { "" }));
 }
 
-/// Writes plain text, and gives up if the reader takes nothing for a [`POLL_INTERVAL`].
+/// Writes plain text, and gives up on an error or if the reader takes nothing for a [`POLL_INTERVAL`].
 fn write_without_blocking(stream: &impl AsFd, text: &str) {
     let patience = Timespec::try_from(POLL_INTERVAL).expect("a short duration");
-    for chunk in Filter::default().apply(text).as_bytes().chunks(PIPE_BUF) {
-        let is_writable = poll(&mut [PollFd::new(stream, PollFlags::OUT)], Some(&patience)) == Ok(1);
-        if !is_writable || rustix::io::write(stream, chunk).is_err() {
+    let plain_text = Filter::default().apply(text);
+    // A writable pipe takes a whole chunk of this size without blocking.
+    for chunk in plain_text.as_bytes().chunks(PIPE_BUF) {
+        let ready_streams = poll(&mut [PollFd::new(stream, PollFlags::OUT)], Some(&patience));
+        if ready_streams != Ok(1) {
+            return;
+        }
+        let written = rustix::io::write(stream, chunk);
+        if written.is_err() {
             return;
         }
     }

@@ -46,7 +46,7 @@ const REAL_TIME_SEEDS: u64 = 50;
 /// The time beyond a budget in which the last tests can end and a failure can be shrunk in real time.
 const REAL_TIME_SHRINKING: Duration = Duration::from_secs(180);
 
-/// The options that steer the generator of tests. As overrides of each generated test, they would undo its choices.
+/// The options that steer the generator of tests.
 const GENERATOR_OPTIONS: [&str; 6] = ["virtual-time", "real", "workload", "seed", "nemesis", "durable"];
 
 const AFTER_HELP: &str = "Each seed determines the cluster size, the request rate, the network, the faults and the \
@@ -228,6 +228,7 @@ impl SwarmTestOptions {
 
         let mut overrides = reader.table(&table, default_test(nodes.as_ref(), node_arguments));
         reader.add_errors(fixed_switch_errors(&overrides, challenge));
+        // The generator sets these switches in every test, so they need no override.
         for (name, _) in fixed_switches(challenge) {
             overrides.remove(name);
         }
@@ -254,9 +255,11 @@ impl SwarmTestOptions {
         let Self { challenge, nodes, mut overrides } = self;
         let given = overrides.test.clone();
         let durable = if overrides.has("durable") { given.durable } else { is_durable_by_default(&given) };
+        // A challenge determines the faults even if it has none. `None` selects the workload's standard faults.
         let has_chosen_faults = overrides.has("nemesis") || challenge.is_some();
         let faults = if has_chosen_faults { Some(given.nemesis) } else { None };
 
+        // As overrides of each test, these options would undo the generator's choices.
         for name in GENERATOR_OPTIONS {
             overrides.remove(name);
         }
@@ -501,11 +504,17 @@ fn run(plan: &SwarmPlan, build: Option<String>, output: &mut Output<'_>) -> io::
     let report = SwarmReport { build, ..report };
 
     if let Some(path) = &plan.corpus {
-        corpus::add(path, swarm, &report).unwrap_or_else(|error| warn(export::cannot_write(path, &error)));
+        let added = corpus::add(path, swarm, &report);
+        // A corpus that cannot be written must not cost the user the report.
+        if let Err(error) = added {
+            warn(export::cannot_write(path, &error));
+        }
     }
 
     let status = export::deliver(&report, &plan.report, output)?;
-    writeln!(output.writer, "{:<LABEL_WIDTH$}{:.1} s", "took", progress.elapsed().as_secs_f64())?;
+    let label = "took";
+    let seconds = progress.elapsed().as_secs_f64();
+    writeln!(output.writer, "{label:<LABEL_WIDTH$}{seconds:.1} s")?;
     if interrupts::is_raised() {
         writeln!(output.writer, "Interrupted after {}.", describe_finished_seeds(swarm, &report))?;
         return Ok(INTERRUPTED);

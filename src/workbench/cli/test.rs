@@ -207,7 +207,10 @@ fn check_determinism(
     if repeated.status == INTERRUPTED {
         return Ok(INTERRUPTED);
     }
-    let Some(second) = repeated.store else { return Ok(repeated.status) };
+    let Some(second) = repeated.store else {
+        // The second run could not start, so there is nothing to compare.
+        return Ok(repeated.status);
+    };
 
     let Some(difference) = determinism::compare([first.folder(), second.folder()])? else {
         print_comparison("a second run was identical, byte for byte", options, output)?;
@@ -215,7 +218,8 @@ fn check_determinism(
     };
 
     let remark = if repeated.is_inexact { ", which depended on real time," } else { "" };
-    let message = format!("a second run ({}){remark} differs in {difference}", second.folder().display());
+    let second_folder = second.folder().display();
+    let message = format!("a second run ({second_folder}){remark} differs in {difference}");
     if first_status == VALID {
         // The files of the first run say that the test passed, and must be corrected.
         export_difference(&message, options);
@@ -250,8 +254,11 @@ fn export_difference(message: &str, options: &TestOptions) {
 fn print_comparison(message: &str, options: &TestOptions, output: &mut Output<'_>) -> io::Result<()> {
     // With --json, stdout contains only results.
     let out: &mut dyn Write = if options.report.json { &mut terminal::Stderr::default() } else { output.writer };
+
     let mut lines = message.lines();
-    let summary = format!("{:<LABEL_WIDTH$}{}", "determinism", lines.next().expect("the message is not empty"));
+    let first_line = lines.next().expect("the message is not empty");
+    let label = "determinism";
+    let summary = format!("{label:<LABEL_WIDTH$}{first_line}");
     writeln!(out, "{}", output.screen.wrap(&summary, LABEL_WIDTH))?;
     // The remaining lines quote the two files, so they are not wrapped.
     lines.try_for_each(|line| write_line(out, line))

@@ -97,6 +97,7 @@ impl RecordedRun {
     /// Returns the run's options that a check with these `rules` and `options` does not apply.
     fn omitted_options(&self, rules: &StoredRules, options: &CheckerOptions) -> Vec<String> {
         let mut omitted = Vec::new();
+        // A run has the default model even if it was not given the option.
         if let Some(models) = &self.models
             && *models != options.consistency_models
             && *models != [DEFAULT_MODEL]
@@ -254,13 +255,14 @@ pub(super) fn read_edn(file: &Path) -> Option<edn::Value> {
     edn::read(&text).ok()
 }
 
-/// Returns the words of the command line that Maelstrom logged.
+/// Returns the words of the command line that Maelstrom logged, or `None` if no readable log has that line.
 fn logged_arguments(folder: &Path) -> Option<Vec<String>> {
     let log = BufReader::new(File::open(folder.join("jepsen.log")).ok()?.take(MAX_LOG_BYTES));
     for line in log.lines().map_while(Result::ok) {
-        // With `--logging-json`, each record is one object.
+        // With `--logging-json`, each line is an object with a message. Any other line is its own message.
         let record: Json = serde_json::from_str(&line).unwrap_or_default();
         let message = record["message"].as_str().unwrap_or(&line);
+        // A message in JSON has the heading "Command line:" above the command.
         let last_line = message.lines().last().unwrap_or_default();
         if let Some(command) = last_line.strip_prefix("lein run ") {
             return Some(split_logged_command(command));

@@ -94,6 +94,7 @@ pub(super) fn expand(program: &Command, command: &Command, words: &[OsString]) -
 
 /// Returns the file that `--config` names. Fails if the option is repeated.
 fn config_path(given: &ArgMatches) -> Result<Option<&PathBuf>, Rejection> {
+    // A failed lookup means that `given` does not know the option, and so names no file either.
     let Ok(Some(mut paths)) = given.try_get_many::<PathBuf>(CONFIG) else { return Ok(None) };
     if paths.len() > 1 {
         return Err(Rejection::error("--config can be given only once; put the options in one file"));
@@ -190,8 +191,9 @@ pub(super) fn option_named<'a>(command: &'a Command, name: &str) -> Option<&'a A
     command.get_arguments().find(|it| it.get_long_and_visible_aliases().is_some_and(|names| names.contains(&name)))
 }
 
-/// Returns the argument that a key sets.
+/// Returns the argument that a key sets, or `None` if `command` does not take that key from a file.
 fn argument_for<'a>(command: &'a Command, key: &str) -> Option<&'a Arg> {
+    // In a command that reads a stored run, an option such as `--node` has another meaning than in a test.
     if STORE_READERS.contains(&command.get_name()) && !STORE_KEYS.contains(&key) {
         return None;
     }
@@ -319,6 +321,7 @@ impl<'a> FileKeys<'a> {
     /// Among the commands' suggestions for a mistyped key, returns the first that shares the longest prefix with it.
     fn closest_key(&self, key: &str) -> Option<String> {
         let common_prefix_length = |name: &str| name.chars().zip(key.chars()).take_while(|(a, b)| a == b).count();
+        // The commands that read a stored run would suggest options that a file cannot set.
         self.commands()
             .filter(|command| !STORE_READERS.contains(&command.get_name()))
             .filter_map(|command| similar_key(command, key))

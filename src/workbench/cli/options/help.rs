@@ -126,10 +126,12 @@ pub(in crate::cli) fn heading(text: &str) -> String {
     format!("{HEADING}{text}:{HEADING:#}")
 }
 
-/// Returns the end of `--help`: the list of workloads, one per line, followed by `after`.
+/// Returns the end of `--help`: the list of workloads, one per line, followed by `after` without trailing whitespace.
 pub(in crate::cli) fn workloads(after: &str) -> StyledStr {
-    let lines: Vec<_> = WorkloadKind::all().map(workload_line).collect();
-    let text = format!("{}\n{}\n\n{after}", heading("Workloads"), lines.join("\n"));
+    let mut lines = vec![heading("Workloads")];
+    lines.extend(WorkloadKind::all().map(workload_line));
+    let list = lines.join("\n");
+    let text = format!("{list}\n\n{after}");
     text.trim_end().to_owned().into()
 }
 

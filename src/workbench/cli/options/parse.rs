@@ -23,12 +23,16 @@ pub(in crate::cli) fn parse<T: Parser>(
     let (command_path, words) = arguments.split_at(depth);
     let words = attach_hyphen_values(command, words);
 
+    // The command line is first parsed alone, so that a broken configuration file cannot hide the help.
     let without_file = parse_words(&program, command_path, &words);
-    match &without_file {
-        Err(error) if is_help_request(error) => return Err(help_text(T::command(), command_path, &words)),
+    if let Err(error) = &without_file {
+        if is_help_request(error) {
+            return Err(help_text(T::command(), command_path, &words));
+        }
         // A file can supply a missing option, but cannot correct any other error.
-        Err(error) if error.kind() != ErrorKind::MissingRequiredArgument => return Err(rejection(error)),
-        Ok(_) | Err(_) => {}
+        if error.kind() != ErrorKind::MissingRequiredArgument {
+            return Err(rejection(error));
+        }
     }
 
     let (parsed, origins) = match config_file::expand(&program, command, &words)? {
@@ -92,9 +96,10 @@ fn help_text(program: Command, command_path: &[OsString], words: &[OsString]) ->
     let name = program.get_name().to_owned();
     let program = if is_brief { help::brief(program, &name) } else { help::full(program) };
 
-    // clap needs no flag to show the help for `help COMMAND` or for a missing command.
     let is_help_command = help_flag.is_none() && words.first().is_some_and(|first| first == "help");
-    let request = if is_help_command || words.is_empty() { words } else { &["--help".into()] };
+    let lacks_command = words.is_empty();
+    // The words around a help flag are dropped, because this parser refuses some valid ones, such as `--quiet=true`.
+    let request = if is_help_command || lacks_command { words } else { &["--help".into()] };
     let help = parse_words(&program, command_path, request).expect_err("clap returns help as an error");
     rejection(&help)
 }

@@ -77,11 +77,14 @@ impl<'a> TestLine<'a> {
             Verdict::Unknown => Color::Yellow,
         };
         let label = screen.paint(color, &format!("{:<LABEL_WIDTH$}", self.label));
-        let line = format!("{label}{}: {}", one_line(self.name), one_line(&self.details));
+        let name = one_line(self.name);
+        let details = one_line(&self.details);
+        let line = format!("{label}{name}: {details}");
         writeln!(writer, "{}", screen.wrap_painted(&line, LABEL_WIDTH))?;
 
         if let Some(finding) = self.other_finding() {
-            writeln!(writer, "{}", screen.wrap(&format!("{:LABEL_WIDTH$}{finding}", ""), LABEL_WIDTH))?;
+            let indented = " ".repeat(LABEL_WIDTH) + &finding;
+            writeln!(writer, "{}", screen.wrap(&indented, LABEL_WIDTH))?;
         }
         if let Some(command) = &self.command {
             writeln!(writer, "    {}", one_line(command))?;
@@ -101,10 +104,16 @@ impl<'a> TestLine<'a> {
         Case { name: self.name.to_owned(), result }
     }
 
+    /// Formats the result as a paragraph, and any command for a replay as a code block. A blank line precedes each.
     fn to_markdown(&self) -> String {
-        let text = markdown::escape(&format!("{}: {}", self.name, self.details));
-        let command = self.command.as_ref().map(|command| format!("\n{}", markdown::code("console", command)));
-        format!("\n**{}** {text}\n{}", self.label, command.unwrap_or_default())
+        let Self { label, name, details, command, .. } = self;
+        let text = markdown::escape(&format!("{name}: {details}"));
+        let mut section = format!("\n**{label}** {text}\n");
+        if let Some(command) = command {
+            section.push('\n');
+            section.push_str(&markdown::code("console", command));
+        }
+        section
     }
 }
 

@@ -27,6 +27,7 @@ pub(super) fn read(path: &Path, swarm: &mut Swarm) -> Result<(), String> {
 /// Adds the tests in a folder to the swarm, except those that name another workload.
 fn read_folder(path: &Path, programs: &TestConfig, swarm: &mut Swarm) -> Result<(), String> {
     for saved in read_all(path)? {
+        // A test with an unknown workload is not skipped, so that `bind` reports the error.
         let workload = saved.test.workload().and_then(|name| WorkloadKind::named(name).ok());
         if workload.is_none_or(|workload| workload == swarm.workload) {
             swarm.stored.push(saved.bind(programs)?);

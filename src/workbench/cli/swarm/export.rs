@@ -59,11 +59,13 @@ fn write_file(
         SwarmFileFormat::Json => {
             let Some(path) = &files.json.json_file else { return Ok(None) };
             let json = serde_json::to_vec_pretty(report)?;
-            Ok(fs::write(path, json).err().map(|error| cannot_write(path, &error)))
+            let written = fs::write(path, json);
+            Ok(written.err().map(|error| cannot_write(path, &error)))
         }
         SwarmFileFormat::Markdown => {
             let Some(path) = &files.markdown_file else { return Ok(None) };
-            Ok(markdown::append(path, &report.to_markdown()).err().map(|error| cannot_write(path, &error)))
+            let written = markdown::append(path, &report.to_markdown());
+            Ok(written.err().map(|error| cannot_write(path, &error)))
         }
         SwarmFileFormat::Junit => Ok(junit::write(&[report.to_suite()], files.junit.as_deref())),
     }

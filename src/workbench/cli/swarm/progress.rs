@@ -77,7 +77,7 @@ impl SwarmProgress {
         let display = if quiet {
             ProgressMode::Hidden
         } else if io::stderr().is_terminal() && io::stdout().is_terminal() {
-            ProgressMode::Bar(bar(seeds))
+            ProgressMode::Bar(create_bar(seeds))
         } else {
             ProgressMode::Lines
         };
@@ -181,10 +181,16 @@ impl SwarmProgress {
     /// Returns the status text, such as `40 of 1000 seeds, 2 failed`.
     fn status(&self) -> String {
         let SwarmCounts { done, failed, is_shrinking, slow, .. } = &*self.counts();
-        let of_total = self.seeds.map(|seeds| format!(" of {seeds}")).unwrap_or_default();
-        let activity =
-            if *is_shrinking { Some(", shrinking failures".to_owned()) } else { slow.clause(self.elapsed()) };
-        format!("{done}{of_total} seeds, {failed} failed{}", activity.unwrap_or_default())
+        let mut status = match self.seeds {
+            Some(total) => format!("{done} of {total} seeds, {failed} failed"),
+            None => format!("{done} seeds, {failed} failed"),
+        };
+        if *is_shrinking {
+            status.push_str(", shrinking failures");
+        } else if let Some(slow_test_clause) = slow.clause(self.elapsed()) {
+            status.push_str(&slow_test_clause);
+        }
+        status
     }
 }
 
@@ -193,9 +199,11 @@ fn print(text: &str) {
     terminal::Stderr::default().write_all(text.as_bytes()).ok();
 }
 
-fn bar(seeds: Option<u64>) -> ProgressBar {
+/// Creates the progress bar. If the number of `seeds` is unknown, only the status and the elapsed time are shown.
+fn create_bar(seeds: Option<u64>) -> ProgressBar {
     let bar = ProgressBar::with_draw_target(seeds, ProgressDrawTarget::stderr());
     let template = if seeds.is_some() { "{bar:30} {msg}, {eta} left" } else { "{msg}, {elapsed}" };
+    // Both templates are valid, so the style is always set.
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style);
     }

@@ -112,7 +112,8 @@ fn first_difference(file: &str, first: &[u8], second: &[u8]) -> Option<FirstDiff
     })
 }
 
-/// Quotes the first line of `text` around the byte at `column`. Returns `None` if there is no line.
+/// Quotes the first line of `text` around the byte at `column`, which must be at most the line's length. Returns
+/// `None` if there is no line.
 fn excerpt(text: &[u8], column: usize) -> Option<String> {
     if text.is_empty() {
         return None;
@@ -130,10 +131,14 @@ fn excerpt(text: &[u8], column: usize) -> Option<String> {
 /// Formats three lines: the location, then the excerpt from each run.
 impl fmt::Display for FirstDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { file, line, lines, is_only_in_logs } = self;
-        write!(f, "{file}, line {line}{}", if *is_only_in_logs { ", but has the same history" } else { "" })?;
-        for (run, line) in ["run 1", "run 2"].into_iter().zip(lines) {
-            write!(f, "\n    {run}   {}", line.as_deref().unwrap_or("(end of file)"))?;
+        let Self { file, line, lines: excerpts, is_only_in_logs } = self;
+        write!(f, "{file}, line {line}")?;
+        if *is_only_in_logs {
+            write!(f, ", but has the same history")?;
+        }
+        for (run, excerpt) in ["run 1", "run 2"].into_iter().zip(excerpts) {
+            let text = excerpt.as_deref().unwrap_or("(end of file)");
+            write!(f, "\n    {run}   {text}")?;
         }
         Ok(())
     }
