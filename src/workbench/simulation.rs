@@ -442,7 +442,8 @@ impl Simulation {
     /// Passes on the panic of a node that is a Rust type or a handler.
     pub fn run(&self, workload: Workload) -> Result<Report, TestError> {
         let config = self.config(workload)?;
-        if config.has_disk_faults() && !config.durable && config.subject.program().is_none() {
+        let nodes_have_disks = config.durable || config.subject.program().is_some();
+        if config.has_disk_faults() && !nodes_have_disks {
             let why = "host_faults: a disk fault needs nodes with disks; use Simulation::of_durable";
             return Err(TestError::InvalidConfig(why.to_owned()));
         }

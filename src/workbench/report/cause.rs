@@ -214,6 +214,7 @@ fn title(minimal: &Reproduction, fault_count: usize) -> String {
     let nodes = counted(config.nodes.len(), "node");
     let has_unplanned_faults = config.has_faults() || minimal.follows_cut;
     let faults_clause = match fault_count {
+        // The test has faults outside its plan, so "no injected fault" would be wrong.
         0 if has_unplanned_faults => String::new(),
         0 => " and no injected fault".to_owned(),
         count => format!(" and {}", counted(count, "fault")),
@@ -306,7 +307,8 @@ fn time_limit(scenario: &Scenario) -> Duration {
     Duration::from_secs(last_step_s + 1)
 }
 
-/// Reads the explanation of the cause from a run's folder. Returns `None` if no experiments were run.
+/// Reads the explanation of the cause from a run's folder. Returns `None` if the file is missing, as after a run
+/// without experiments, and also if the file is unreadable or malformed.
 pub fn stored(run: &Path) -> Option<Explanation> {
     let bytes = fs::read(run.join(EXPLANATION)).ok()?;
     let stored: Json = serde_json::from_slice(&bytes).ok()?;

@@ -37,20 +37,21 @@ pub(super) fn lock_if_supported(file: &File) {
     retry_on_intr(|| flock(file, FlockOperation::LockExclusive)).ok();
 }
 
-/// Writes a new entry in place of `entry`, or at the end if `entry` is empty or not in the file. `make_entry` gets the
-/// size of the other entries in bytes. The new entry is stored in `entry`, so that the next call replaces it.
-pub(super) fn put(path: &Path, entry: &mut String, make_entry: impl FnOnce(u64) -> String) -> io::Result<()> {
+/// Writes an entry in place of the caller's earlier `draft`, or at the end if `draft` is empty or not in the file. The
+/// entry becomes the new `draft`. `make_entry` gets the size of the file's other entries in bytes.
+pub(super) fn put(path: &Path, draft: &mut String, make_entry: impl FnOnce(u64) -> String) -> io::Result<()> {
     let mut file = OpenOptions::new().create(true).append(true).open(path)?;
+    // Another process may be replacing its own draft, which moves all later entries.
     if is_rewritable(path) {
         lock_if_supported(&file);
     }
 
-    if let Some(draft) = find_draft(path, entry)? {
-        *entry = make_entry(draft.size_of_other_entries());
-        write_whole(path, || draft.overwrite(&mut file, entry))
+    if let Some(position) = find_draft(path, draft)? {
+        *draft = make_entry(position.size_of_other_entries());
+        write_whole(path, || position.overwrite(&mut file, draft))
     } else {
-        *entry = make_entry(file.metadata()?.len());
-        write_whole(path, || file.write_all(entry.as_bytes()))
+        *draft = make_entry(file.metadata()?.len());
+        write_whole(path, || file.write_all(draft.as_bytes()))
     }
 }
 

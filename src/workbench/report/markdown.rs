@@ -28,6 +28,8 @@ const MAX_CODE_LINE: usize = 4_000;
 const MAX_LINES: usize = 60;
 /// The number of lines that are kept at the end of a long explanation, where the command and its introduction are.
 const LAST_LINES: usize = 2;
+/// The number of backticks that Markdown needs to open a code block.
+const MIN_FENCE_LENGTH: usize = 3;
 
 const INFALLIBLE: &str = "writing to a String cannot fail";
 
@@ -93,8 +95,8 @@ fn heading(title: &str, assessment: Option<&Assessment>) -> String {
     let verdict = assessment.map_or("no verdict", |it| it.conclusion().word);
     let mark = match assessment {
         None | Some(Assessment { verdict: Verdict::False | Verdict::Unknown, .. }) => "❌",
-        Some(assessment) if assessment.is_valid() => "✅",
-        Some(_) => "⚠️",
+        Some(passed) if passed.caveat().is_some() => "⚠️",
+        Some(Assessment { verdict: Verdict::True, .. }) => "✅",
     };
     format!("### {mark} {title}: {verdict}\n\n")
 }
@@ -200,9 +202,11 @@ fn is_list_number(before: &str, after: &str) -> bool {
 
 /// Formats a code block whose fence is longer than any run of backticks in `text`.
 pub fn code(language: &str, text: &str) -> String {
-    let fence = "`".repeat(longest_backtick_run(text).max(2) + 1);
-    let lines: Vec<_> = text.split('\n').map(one_line).collect();
-    format!("{fence}{language}\n{}\n{fence}\n", lines.join("\n"))
+    let fence_length = MIN_FENCE_LENGTH.max(longest_backtick_run(text) + 1);
+    let fence = "`".repeat(fence_length);
+    let escaped_lines: Vec<_> = text.split('\n').map(one_line).collect();
+    let body = escaped_lines.join("\n");
+    format!("{fence}{language}\n{body}\n{fence}\n")
 }
 
 /// Formats inline code for a table cell, where an unescaped `|` would end the cell even between backticks.

@@ -480,11 +480,13 @@ fn links(journal: &Journal, lanes: &[(Endpoint, &str)]) -> Links {
 fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
     let config = run.config;
     let mut setting = vec![("nodes", config.nodes.len().to_string()), ("clients", config.concurrency.to_string())];
+    // A plan lists its own operations, so the figures of the generated load do not describe it.
     if config.scenario.plan().is_none() {
+        let throughput = &run.outcome.extended.throughput;
         setting.extend([
-            ("rate", format!("{} {} per second", config.rate, run.outcome.extended.throughput.unit())),
+            ("rate", format!("{} {} per second", config.rate, throughput.unit())),
             ("time limit", format!("{} s", config.time_limit.as_secs_f64())),
-            ("main phase", run.outcome.extended.throughput.describe()),
+            ("main phase", throughput.describe()),
         ]);
     }
 

@@ -50,7 +50,7 @@ pub fn print_ending(
     print_finding(out, screen, finding, &last_lines)
 }
 
-/// Prints the end of a report that has no finding to keep on the screen, so the folder and the page stand together.
+/// Prints the end of a report without a finding, in up to three paragraphs: the `lines`, the footer and `closing`.
 fn print_without_finding(
     out: &mut dyn Write,
     screen: Screen,
@@ -58,13 +58,21 @@ fn print_without_finding(
     Footer { folder, page }: &Footer,
     closing: &str,
 ) -> io::Result<()> {
-    let blank_line = if lines.is_empty() || folder.is_empty() { "" } else { "\n" };
-    writeln!(out, "{}{blank_line}{folder}{page}\n{closing}", wrap_lines(screen, lines))
+    write!(out, "{}", wrap_lines(screen, lines))?;
+    let folder_follows_lines = !lines.is_empty() && !folder.is_empty();
+    if folder_follows_lines {
+        writeln!(out)?;
+    }
+
+    // Each part of the footer is empty or ends with a newline.
+    write!(out, "{folder}{page}")?;
+    writeln!(out, "\n{closing}")
 }
 
 /// Prints a finding, followed by `last_lines`. If they need more than [`MAX_LAST_ROWS`] together, the details of the
 /// finding come first, so that its gist stays on the screen.
 fn print_finding(out: &mut dyn Write, screen: Screen, finding: &Explanation, last_lines: &str) -> io::Result<()> {
+    // The end of piped output is often read with `tail`, so the ending, unlike the details, is fitted to a terminal.
     let terminal = screen.or_small_terminal();
     let fits_on_screen = |candidate: &Explanation| {
         let ending = format_ending(terminal, candidate, last_lines);

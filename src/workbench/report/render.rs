@@ -73,6 +73,7 @@ impl RunReport<'_> {
         let _activity = Activity::begin("writing the report");
         let Self { outcome, config, findings, op_messages, .. } = self;
         let assessment = self.judgement.assessment();
+        // As in Maelstrom, a run in which a node crashed has no results file.
         if assessment.is_some() {
             store.write_results(&self.edn);
         }
@@ -255,26 +256,22 @@ fn would_virtual_time_help(config: &TestConfig) -> bool {
 /// Returns the first part of a test's report, which has the figures and the verdict, and needs no diagnosis.
 pub fn header(test: &FinishedTest<'_>, judgement: &Judgement, options: &ReportOptions, screen: Screen) -> String {
     let FinishedTest { config, outcome, .. } = test;
-    // The report of a test that is not valid already has a command with the seed.
-    let needs_seed = options.is_seed_random && judgement.assessment().is_some_and(Assessment::is_valid);
-    let notes = match judgement.assessment() {
-        // The summary takes the remarks on a checked test from its results.
-        Some(_) => Vec::new(),
-        None => remarks_without_verdict(outcome).collect(),
-    };
-
-    let context = SummaryContext {
+    let mut context = SummaryContext {
         cut_short: cut_short(outcome),
         early_end: early_end(outcome),
-        needs_seed,
         faults: outcome.extended.effective_faults.clone(),
         shows_challenge_limits: shows_challenge_limits(config),
-        notes,
         ..SummaryContext::default()
     };
-    match judgement.assessment() {
-        Some(assessment) => summary(assessment, &context, screen).header,
-        None => crash_header(&crashed_nodes(config, outcome), &context, screen),
+
+    if let Some(assessment) = judgement.assessment() {
+        // The report of a test that is not valid already has a command with the seed.
+        context.needs_seed = options.is_seed_random && assessment.is_valid();
+        summary(assessment, &context, screen).header
+    } else {
+        // After a crash, there is no assessment to take the remarks from.
+        context.notes = remarks_without_verdict(outcome).collect();
+        crash_header(&crashed_nodes(config, outcome), &context, screen)
     }
 }
 

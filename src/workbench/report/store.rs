@@ -408,6 +408,7 @@ fn write_atomically(
     let written = write();
     shutdown::unmark(&temporary);
     if written.is_err() {
+        // The file may never have been created, and the failed write is the error to report.
         fs::remove_file(&temporary).ok();
     }
     written.map_err(error_for("write", path))

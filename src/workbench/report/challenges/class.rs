@@ -83,7 +83,9 @@ impl ClassTable {
             lower += &self.padded(variant, name);
         }
         upper += &self.last_cell("met");
-        format!("{legend}\n\n{upper}{}\n", lower.trim_end())
+
+        let titles = [upper.trim_end(), lower.trim_end()].join("\n");
+        format!("{legend}\n\n{titles}\n")
     }
 
     /// Formats the first cell of a row.

@@ -36,7 +36,8 @@ impl Table {
             TableFormat::Text => aligned(["challenge", "result", "limit", "measured"]),
             TableFormat::Markdown => {
                 let titles = ["challenge", "command", "verdict", "limit", "measured", "best published"];
-                format!("{}{}|\n", markdown_line(&titles), "|---".repeat(titles.len()))
+                let delimiter_row = "|---".repeat(titles.len()) + "|\n";
+                markdown_line(&titles) + &delimiter_row
             }
         }
     }
@@ -161,10 +162,13 @@ pub(super) fn verdict(challenge: &Challenge, attempt: &ChallengeResult) -> &'sta
     }
 }
 
-/// Formats the verdict, the measurements and the limits on one line.
+/// Formats the verdict, the measurements, the limits and any finding on one line.
 pub(super) fn comparison(challenge: &Challenge, attempt: &ChallengeResult) -> String {
-    let why = attempt.finding.as_ref().map(|finding| format!("; {finding}")).unwrap_or_default();
-    format!("{}: {} (limit: {}){why}", verdict(challenge, attempt), measured(attempt), limit(challenge))
+    let line = format!("{}: {} (limit: {})", verdict(challenge, attempt), measured(attempt), limit(challenge));
+    match &attempt.finding {
+        Some(finding) => format!("{line}; {finding}"),
+        None => line,
+    }
 }
 
 fn limit(challenge: &Challenge) -> String {
