@@ -181,6 +181,7 @@ pub(crate) fn print_command_on_panic() {
     std::panic::set_hook(Box::new(move |panic| {
         COMMAND_ON_PANIC.with_borrow(|command| {
             let message = format!("A node panicked. To reproduce the panic, run:\n    {}\n", one_line(command));
+            // A panic inside the hook would abort the process, so a failed write is ignored.
             terminal::Stderr::default().write_all(message.as_bytes()).ok();
         });
         default_hook(panic);
@@ -239,16 +240,17 @@ fn lazy_runs<R: Send>(
     is_canceled: &IsCanceled<'_>,
     run_repetition: impl Fn(TestConfig) -> Option<R> + Sync,
 ) -> impl Iterator<Item = R> {
+    // A run in real time mostly waits, so several can share the machine.
     let is_parallel = !test.config.virtual_time && test.repetitions != 1;
     let mut configs = test.runs();
     let run_next_batch = move || {
-        if !is_parallel {
+        let results = if is_parallel {
+            let jobs = default_jobs();
+            parallel_map(jobs, configs.by_ref().take(jobs), is_canceled, &run_repetition)
+        } else {
             let config = configs.next()?;
-            return run_repetition(config).map(|result| vec![result]);
-        }
-        let jobs = default_jobs();
-        let batch = configs.by_ref().take(jobs);
-        let results = parallel_map(jobs, batch, is_canceled, &run_repetition);
+            vec![run_repetition(config)?]
+        };
         if results.is_empty() { None } else { Some(results) }
     };
     std::iter::from_fn(run_next_batch).flatten()
@@ -395,9 +397,12 @@ pub(super) fn shrink_in_real_time(
     kind: &FailureKind,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<ShrunkKind> {
+    // A search in real time only tries a few guesses, all at once.
+    let threads = MAX_GUESSES;
     let settings = Settings {
-        limits: Limits::for_cause(MAX_RUNS, MAX_GUESSES, REAL_TIME_WORK),
+        limits: Limits::for_cause(MAX_RUNS, threads, REAL_TIME_WORK),
         kind: Some(kind),
+        // The next two settings affect only searches in virtual time.
         min_nodes: 1,
         narrows_partitions: false,
         is_canceled,
@@ -408,6 +413,7 @@ pub(super) fn shrink_in_real_time(
     let usable_starts = starts.enumerate().filter_map(|(index, start)| Some((index, start?)));
     for (candidate_index, start) in usable_starts.take(MAX_REAL_TIME_SEARCHES) {
         let Some(shrunk) = start.shrink(settings) else { continue };
+        // In real time, `make` does not try the original test, so the plan can stand in for it.
         let plan = &shrunk.minimal.config;
         let regression = regression::make(plan, REAL_TIME_WORK, &shrunk, Some(kind), MAX_RUNS, is_canceled);
         return Some(ShrunkKind { candidate_index, shrunk, regression });

@@ -12,8 +12,10 @@ use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
 pub(super) fn build_checksum(config: &TestConfig) -> Option<String> {
     let files = program_files(config)?;
     let mut checksum = CrcWriter::new(io::sink());
+    // The first word of a server's shell command, such as `exec`, need not be the path of a file.
     for path in files.iter().filter(|path| path.is_file()) {
-        io::copy(&mut File::open(path).ok()?, &mut checksum).ok()?;
+        let mut file = File::open(path).ok()?;
+        io::copy(&mut file, &mut checksum).ok()?;
     }
     Some(format!("{:08x}", checksum.crc().sum()))
 }

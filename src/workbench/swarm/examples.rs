@@ -177,6 +177,8 @@ impl Swarm {
         // The report shows the shrunk test if there is one, so the story must describe that test.
         let (whole_test, _) = self.deciding_run(case);
         let shown_test = example.shrunk_kind.as_ref().map_or(&whole_test, |it| &it.shrunk.minimal.config);
+
+        // If the case lists no kinds, the example's kind was derived from its signature, and has no place for a story.
         if let Some(finding) = case.outcome.failure_mut().kinds.get_mut(example.index.kind) {
             finding.story = rerun_for_story(shown_test, example.kind, is_canceled).unwrap_or_default();
         }

@@ -93,6 +93,7 @@ impl Swarm {
         // A generated test has the user's options applied, so it supplies the programs and the way to start them.
         let generated = self.config_by(SwarmGenerator::Classic, SEED);
         let nodes = self.nodes.as_ref().map_or(NODES, |range| NODES.clamp(*range.start(), *range.end()));
+        // A client program costs a process per client.
         let clients_per_node = if generated.client.is_some() { 1 } else { CLIENTS_PER_NODE };
 
         let config = TestConfig {
@@ -113,6 +114,7 @@ impl Swarm {
             seed: SEED,
             ..TestConfig::default()
         };
+        // The default jitter depends on the clock and the programs, so it is set last.
         TestConfig { jitter: config.default_jitter(), ..config }
     }
 }

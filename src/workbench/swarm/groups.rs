@@ -156,10 +156,11 @@ impl<'a> KindGroup<'a> {
         Self { kind, standing, members }
     }
 
-    /// Returns the test that stands for the group, and its shrunk test if there is one.
+    /// Returns the member that stands for the group, and its shrunk test if there is one. A member that was shrunk is
+    /// preferred, and the lowest rank breaks ties.
     fn example(&self) -> (&GroupMember<'_>, Option<&ShrunkCase>) {
-        let candidates = self.members.iter().map(|it| (it, it.failed.shrunk_to(&self.kind)));
-        candidates.min_by_key(|(it, shrunk)| (shrunk.is_none(), it.rank())).expect("a group has a member")
+        let candidates = self.members.iter().map(|member| (member, member.failed.shrunk_to(&self.kind)));
+        candidates.min_by_key(|(member, shrunk)| (shrunk.is_none(), member.rank())).expect("a group has a member")
     }
 
     /// Returns the group's first line, which describes the example's failure. If the example has faults beyond those of

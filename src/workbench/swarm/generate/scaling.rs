@@ -33,7 +33,13 @@ impl Swarm {
         config.nemesis_interval = self.scaled_interval(usual_interval, scale);
 
         let keeps_load = config.seed.is_multiple_of(FAST_CLOCK_ONE_IN);
-        if keeps_load || self.overrides.has("rate") {
+        if keeps_load {
+            self.make_room_for_faults(config);
+            return;
+        }
+
+        // Spreading the load lowers the rate, which the user's `--rate` would undo.
+        if self.overrides.has("rate") {
             self.make_room_for_faults(config);
         } else {
             self.spread_load(config, scale);
@@ -41,7 +47,7 @@ impl Swarm {
 
         // The user's time limit may have left room for less than the full scale.
         let achieved_scale = config.nemesis_interval.as_millis() / usual_interval.as_millis();
-        if !keeps_load && achieved_scale > 1 {
+        if achieved_scale > 1 {
             self.slow_down_requests(config, u32::try_from(achieved_scale).expect("it is at most `scale`"));
         }
     }
