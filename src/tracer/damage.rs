@@ -115,6 +115,7 @@ fn wipe(root: &Path, entries: &[&FolderEntry]) -> io::Result<Option<String>> {
     if entries.is_empty() {
         return Ok(None);
     }
+    // The reverse order empties each folder before it is removed.
     for entry in entries.iter().rev() {
         let path = root.join(&entry.path);
         if entry.status.is_dir() {
@@ -124,7 +125,8 @@ fn wipe(root: &Path, entries: &[&FolderEntry]) -> io::Result<Option<String>> {
         }
     }
     let files = entries.iter().filter(|entry| !entry.status.is_dir()).count();
-    Ok(Some(format!("removed {files} file{}", if files == 1 { "" } else { "s" })))
+    let noun = if files == 1 { "file" } else { "files" };
+    Ok(Some(format!("removed {files} {noun}")))
 }
 
 /// Opens a file for reading and writing, even if the node has made it read-only.

@@ -381,16 +381,17 @@ impl Tracer {
             if was_preempted {
                 return Ok(());
             }
-            if !self.wake_blocked_threads()? {
+            let has_woken = self.wake_blocked_threads()?;
+            if !has_woken {
                 break;
             }
         }
 
         // All threads are blocked, so no node counts as busy anymore.
-        for state in &mut self.nodes {
-            state.stops = 0;
-            state.busy_steps = 0;
-            state.yields = 0;
+        for node in &mut self.nodes {
+            node.stops = 0;
+            node.busy_steps = 0;
+            node.yields = 0;
         }
         Ok(())
     }
@@ -429,6 +430,7 @@ impl Tracer {
     fn next_ready(&mut self) -> Option<ThreadId> {
         loop {
             let thread = self.schedule.pick()?;
+            // The thread may have been killed since it was scheduled.
             let Thread { state: ThreadState::Ready(_), node, .. } = self.threads[thread] else { continue };
             if self.nodes[node].paused {
                 self.nodes[node].held.push(thread);
@@ -471,8 +473,11 @@ impl Tracer {
     /// Resumes a thread and handles its stops, until it blocks, exits or is preempted.
     fn run_until_turn_ends(&mut self, thread: ThreadId, mut resume: Resume) -> io::Result<()> {
         loop {
-            self.nodes[self.threads[thread].node].disk.on_return(thread);
+            // A sync takes effect only when its thread returns from the call.
+            self.nodes[self.threads[thread].node].disk.finish_syncs_of(thread);
             self.resume(thread, resume)?;
+
+            // A thread that blocks in the kernel has no status, and one that is parked or gone has no next step.
             let Some(status) = self.wait_and_observe(thread)? else { return Ok(()) };
             let Some(next) = self.on_stop(thread, status)? else { return Ok(()) };
 
@@ -487,18 +492,23 @@ impl Tracer {
 
     /// Resumes a stopped thread. If the thread has been killed, a later wait reports its exit.
     fn resume(&mut self, thread: ThreadId, resume: Resume) -> io::Result<()> {
+        const NO_SIGNAL: i32 = 0;
+
         let Thread { tid, entered, .. } = self.threads[thread];
         // A running thread may change the file descriptors that were polled.
         self.last_polled = None;
         self.begin_stderr_span(thread);
         self.log_resumption(thread, resume);
+
         let stops_at_exit = self.is_in_logged_call(thread) || self.threads[thread].has_work_at_exit();
         let until = if stops_at_exit { Until::CallEnd } else { Until::NextEvent };
-
         let resumed = match (resume, entered) {
-            (Resume::Return(value), Some(call)) => call.skip(tid, value).and_then(|()| system::resume(tid, until, 0)),
             (Resume::Signal(signal), _) => system::resume(tid, until, signal),
-            (Resume::Continue, _) | (Resume::Return(_), None) => system::resume(tid, until, 0),
+            (Resume::Return(value), Some(call)) => {
+                call.skip(tid, value).and_then(|()| system::resume(tid, until, NO_SIGNAL))
+            }
+            // A thread that has never entered a call has none to skip.
+            (Resume::Return(_), None) | (Resume::Continue, _) => system::resume(tid, until, NO_SIGNAL),
         };
         resumed.or_else(ignore_no_such_thread)
     }

@@ -229,10 +229,12 @@ impl Unsynced {
         // The writes of a queue reach the disk in order, so the failure cuts each queue off at one point. With a queue
         // per page, the surviving writes are rarely a prefix of all writes. A single queue covers that case.
         let has_single_queue = rng.random_ratio(1, SINGLE_QUEUE_ONE_IN) || self.is_one_append();
+        // A single queue has only one interrupted write, which is the only chance of a torn one.
+        let always_tears = has_single_queue;
 
         let mut length = self.durable_length;
         for queue in disk_queues(self.writes, has_single_queue) {
-            let cutoff = WriteCutoff::choose(&queue, has_single_queue, rng);
+            let cutoff = WriteCutoff::choose(&queue, always_tears, rng);
             length = length.max(cutoff.surviving_end(&queue));
             // Writes may overlap, so the newest is undone first.
             lost.extend(queue.iter().rev().filter_map(|write| cutoff.lost_part(write)).map(Lost::Write));

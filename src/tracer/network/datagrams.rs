@@ -69,6 +69,8 @@ impl Socket {
 
     /// Makes the Unix socket readable, with a new event for an edge-triggered `epoll`, by sending it an empty datagram,
     /// the token. The socket holds at most one token, so an earlier one is removed first.
+    ///
+    /// Failures are ignored, because the program may have closed the socket, and then nothing waits for the event.
     fn raise_readable_event(&self, has_token: bool, find: FindSocket<'_>) {
         if self.is_read_shut {
             // The socket takes no more tokens, but repeating the shutdown is an event too.

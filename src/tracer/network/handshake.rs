@@ -211,7 +211,7 @@ impl Network {
     }
 
     /// Continues a handshake in the background after a blocking `connect` has returned early, so that the program can
-    /// poll for the result.
+    /// poll for the result. Does nothing if the connection has ended or the program has closed the socket.
     pub(crate) fn connect_in_background(&mut self, connection: ConnectionId, find: FindSocket<'_>) {
         let Some(&Side { socket: Some(id), .. }) = self.side(connection, CLIENT) else { return };
         let Some(socket) = self.sockets.get(&id) else { return };
@@ -334,7 +334,10 @@ impl Network {
         let socket = self.socket_mut(id);
         socket.state = SocketState::Established(connection, CLIENT);
         socket.size_buffers(Some(unix_socket));
+
+        // The filler has kept the socket unwritable during the handshake, and must not be taken for the program's data.
         self.remove_filler(id, connection);
+        // The `connect` has its result already, so a failure cannot be reported.
         self.watch(id).ok();
         self.transmit(connection, CLIENT, Segment::Established, now);
     }
@@ -391,16 +394,19 @@ impl Network {
         Ok(id)
     }
 
-    /// Registers the socket that a program has accepted from `listener`. Returns the peer's encoded address.
+    /// Registers the socket that a program has accepted from `listener`. Returns the peer's encoded address, or `None`
+    /// if the network has no connection queued for `listener`.
     pub(crate) fn accept(
         &mut self,
         listener: SocketId,
         unix_socket: &OwnedFd,
         location: SocketLocation,
     ) -> Option<Vec<u8>> {
+        // The kernel's queue has the same order as this one, so the program has accepted the oldest socket.
         let queue = self.sockets.get_mut(&listener)?.accept_queue()?;
         let id = queue.pop_front()?;
         let peer = self.unaccepted.remove(&id)?;
+
         self.place(id, location);
         let socket = self.socket_mut(id);
         socket.size_buffers(Some(unix_socket));

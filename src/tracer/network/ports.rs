@@ -92,7 +92,8 @@ fn resolve_wildcard(destination: IpAddr, bound: IpAddr) -> IpAddr {
     match (destination, bound) {
         (IpAddr::V4(_), IpAddr::V4(_)) if !bound.is_unspecified() => bound,
         (IpAddr::V6(_), IpAddr::V6(_)) => Ipv6Addr::LOCALHOST.into(),
-        _ => Ipv4Addr::LOCALHOST.into(),
+        // An IPv6 socket that is bound to an IPv4-mapped address uses IPv4 even for the IPv6 wildcard.
+        (IpAddr::V4(_), _) | (IpAddr::V6(_), IpAddr::V4(_)) => Ipv4Addr::LOCALHOST.into(),
     }
 }
 

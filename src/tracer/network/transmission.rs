@@ -20,7 +20,7 @@ impl Side {
 }
 
 impl Network {
-    /// Sends `segment` from one side of a connection to the other.
+    /// Sends `segment` from one side of a connection to the other, unless the connection has ended.
     pub(super) fn transmit(&mut self, id: ConnectionId, from: usize, segment: Segment, now: Time) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let mut transmission = TcpTransmission::new(connection, from);
@@ -33,13 +33,14 @@ impl Network {
         }
         let events = sender.stream.send(segment, now, &mut || transmission.send_packet(&mut self.paths, now));
 
-        if let Some(at) = transmission.refused_at {
-            self.refuse(id, opposite(from), at, now);
+        // `send_packet` notes a packet that reaches a peer which has lost the connection in a power failure.
+        if let Some(arrival) = transmission.refused_at {
+            self.refuse(id, opposite(from), arrival, now);
         }
         self.schedule_stream_events(id, from, events, now);
     }
 
-    /// Sends the unacknowledged segments of one side again.
+    /// Sends the unacknowledged segments of one side again, unless the connection has ended.
     pub(super) fn retransmit(&mut self, id: ConnectionId, from: usize, now: Time) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let mut transmission = TcpTransmission::new(connection, from);
@@ -47,8 +48,9 @@ impl Network {
         sender.refresh_user_timeout(&self.sockets);
         let events = sender.stream.retry(now, &mut || transmission.send_packet(&mut self.paths, now));
 
-        if let Some(at) = transmission.refused_at {
-            self.refuse(id, opposite(from), at, now);
+        // `send_packet` notes a packet that reaches a peer which has lost the connection in a power failure.
+        if let Some(arrival) = transmission.refused_at {
+            self.refuse(id, opposite(from), arrival, now);
         }
         self.schedule_stream_events(id, from, events, now);
     }

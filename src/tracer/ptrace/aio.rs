@@ -80,6 +80,17 @@ fn read_to_buffers(open: &OpenFile, offset: u64, memory: &Memory, buffers: &[Tra
     Ok(count)
 }
 
+/// Replaces the simulated requests in a program's memory with stand-ins that have no effect.
+fn write_stand_ins(requests: &[SubmittedRequest], memory: &Memory) -> io::Result<()> {
+    for request in requests {
+        if let Some(original) = request.simulated {
+            let Request(stand_in) = original.without_effect();
+            memory.write(request.address, &stand_in)?;
+        }
+    }
+    Ok(())
+}
+
 /// Replaces the stand-ins in a program's memory with the original requests.
 fn restore_requests(requests: &[SubmittedRequest], memory: &Memory) -> io::Result<()> {
     for request in requests {
@@ -114,14 +125,12 @@ impl Tracer {
         // The slots of the events that were taken are about to be used again.
         self.finish_reaped_syncs(node);
         let memory = &self.processes[process].memory;
+        // A context's ID is the address of its ring. The kernel rejects any other ID.
         let Some(ring) = Ring::read(memory, context) else { return Ok(Decision::Pass) };
 
         let requests = self.read_aio_requests(thread, list, count, ring)?;
-        for request in &requests {
-            if let Some(original) = request.simulated {
-                memory.write(request.address, &original.without_effect().0)?;
-            }
-        }
+        write_stand_ins(&requests, memory)?;
+
         // Only `finish_submission` knows whether an accepted request concerns the node's folder.
         let is_on_disk = false;
         let follow_up = self.disk_follow_up(node, is_on_disk, DiskWork::Submit(Submission { ring, requests }));
@@ -218,13 +227,13 @@ impl Tracer {
 
         match request.operation() {
             FSYNC | FDATASYNC => {
-                let sync = if open.is_on_disk() { disk.try_sync(open.scope())? } else { disk.begin_sync(open.scope()) };
+                let sync = disk.admit_sync(open.sync_target())?;
                 Ok(AioCompletion { count: 0, sync: Some(sync) })
             }
             WRITE | WRITE_VECTOR => self.carry_out_write(thread, request, open, &buffers),
             READ | READ_VECTOR => {
                 if open.is_on_disk() {
-                    disk.admit(Demand::default())?;
+                    disk.admit(Demand { grows: false, syncs: false })?;
                 }
                 let count = read_to_buffers(open, request.offset(), memory, &buffers)?;
                 Ok(AioCompletion { count, sync: None })

@@ -149,14 +149,17 @@ fn list(items: impl Iterator<Item = Option<String>>) -> Option<String> {
     Some(format!("[{}]", items.join(", ")))
 }
 
-/// Formats the first `left` bytes of an array of `iovec`.
-fn parts(memory: &Memory, address: u64, count: u64, mut left: u64) -> Option<String> {
-    list((0..count).map(|index| {
-        let (start, length) = memory.read_pair(address.wrapping_add(index * IOVEC_BYTES)).ok()?;
-        let length = length.cast_unsigned().min(left);
-        left -= length;
+/// Formats the first `max_bytes` bytes in an array of `count` `iovec`s. Returns `None` if a part is unreadable.
+fn parts(memory: &Memory, address: u64, count: u64, max_bytes: u64) -> Option<String> {
+    let mut remaining = max_bytes;
+    let take_part = |index: u64| {
+        let (start, capacity) = memory.read_pair(address.wrapping_add(index * IOVEC_BYTES)).ok()?;
+        let length = capacity.cast_unsigned().min(remaining);
+        remaining -= length;
         buffer(memory, start.cast_unsigned(), length)
-    }))
+    };
+    // The parts are read lazily, because `list` shows only the first few.
+    list((0..count).map(take_part))
 }
 
 fn time(memory: &Memory, address: u64) -> Option<String> {

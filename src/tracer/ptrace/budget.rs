@@ -54,9 +54,12 @@ impl Tracer {
     /// replaced.
     pub(super) fn map_counter_page(&mut self, thread: ThreadId, call: &Call) -> io::Result<bool> {
         let Thread { tid, process, .. } = self.threads[thread];
+        // In any other state, the process has no vDSO, or one of its threads has made this `mmap` already.
         let ClockTable::Fixed(table) = self.processes[process].clock_table else { return Ok(false) };
         self.processes[process].clock_table = ClockTable::Mapping(table);
         call.replace(tid, libc::SYS_mmap, counter_page_arguments())?;
+
+        // When the `mmap` returns, `on_mapped` restarts the original call.
         self.threads[thread].at_exit = Some((AtExit::Mapped, None));
         self.threads[thread].replaced = Some(*call);
         Ok(true)

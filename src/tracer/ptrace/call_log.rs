@@ -84,12 +84,19 @@ impl Tracer {
     pub(super) fn absorb_stop(&mut self, thread: ThreadId, status: c_int) -> io::Result<bool> {
         let Some(log) = &mut self.log else { return Ok(false) };
         let is_for_log = match status {
-            // The thread may have been killed while it was stopped.
-            TRAPPED => self.on_logged_entry(thread).or_else(|error| ignore_no_such_thread(error).map(|()| false))?,
+            TRAPPED => match self.on_logged_entry(thread) {
+                Ok(is_for_log) => is_for_log,
+                Err(error) => {
+                    // The rest of the tracer handles a thread that was killed while it was stopped.
+                    ignore_no_such_thread(error)?;
+                    false
+                }
+            },
             EXIT_STOP => {
                 let is_logged = log.mark_ended(thread);
                 is_logged && !self.threads[thread].has_work_at_exit()
             }
+            // The log causes no other kind of stop.
             _ => false,
         };
 

@@ -80,14 +80,15 @@ impl Tracer {
 
     /// Reads a clock on behalf of a process, in nanoseconds. Returns `None` if the clock ID is unknown.
     fn reading(&self, process: ProcessId, clock: i32) -> Option<u64> {
+        let node = self.processes[process].node;
         match clock {
             // A negative ID names the CPU clock of a specific process or thread.
             libc::CLOCK_PROCESS_CPUTIME_ID | libc::CLOCK_THREAD_CPUTIME_ID | ..0 => {
-                let owner = owner_of_clock(clock)
-                    .and_then(|owner| self.process_by_virtual_pid(self.processes[process].node, owner));
-                Some(self.cpu_time_ns(owner.unwrap_or(process)))
+                let named_process = owner_of_clock(clock).and_then(|pid| self.process_by_virtual_pid(node, pid));
+                // CPU time is simulated per process. A clock that names none shows the caller's.
+                Some(self.cpu_time_ns(named_process.unwrap_or(process)))
             }
-            _ => self.clocks.reading(self.processes[process].node, self.now, clock),
+            _ => self.clocks.reading(node, self.now, clock),
         }
     }
 
@@ -135,13 +136,18 @@ impl Tracer {
 
     /// Handles the system calls that read the time. A delayed call returns the time at which its thread wakes up.
     pub(super) fn clock_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let Some(result) = self.write_time(thread, call)? else { return Ok(Decision::Pass) };
-        let Some(cost) = self.charge_clock_read(thread) else { return Ok(Decision::Return(result)) };
+        let written = self.write_time(thread, call)?;
+        // An unknown clock is left to the kernel.
+        let Some(result) = written else { return Ok(Decision::Pass) };
+        let cost = self.charge_clock_read(thread);
+        let Some(cost) = cost else { return Ok(Decision::Return(result)) };
+
         let due = self.node_time(self.threads[thread].node) + cost;
         Ok(Decision::Park {
             waiting: Waiting::Time,
             due: Some(due),
             on_timeout: OnTimeout::ReturnTime,
+            // A real clock read never fails with `EINTR`.
             mask: Some(BLOCK_ALL_SIGNALS),
         })
     }
@@ -189,6 +195,7 @@ impl Tracer {
         let process = self.threads[thread].process;
         let (clock, address) = match (call.number, call.arguments) {
             (libc::SYS_adjtimex, [address, ..]) => (libc::CLOCK_REALTIME, address),
+            // The call is `clock_adjtime`.
             (_, [clock, address, ..]) => (clock as i32, address),
         };
         let memory = &self.processes[process].memory;
@@ -199,8 +206,11 @@ impl Tracer {
         if !only_reads {
             return Ok(Decision::Return(-i64::from(libc::EPERM)));
         }
+
+        // An unknown clock is left to the kernel.
         let Some(reading) = self.reading(process, clock) else { return Ok(Decision::Pass) };
         memory.write(address, &layout::timex(reading))?;
+        // A program may repeat the call until the clock advances.
         Ok(self.back_off(thread, FREE_READS, Decision::Return(0)))
     }
 
@@ -214,6 +224,7 @@ impl Tracer {
             self.processes[process].align_stack(address)?;
         }
 
+        // Linux gives every program an `AT_ENTRY`, which shows where its code has been loaded.
         let entry = auxiliary_entry(&auxiliary, AT_ENTRY).unwrap_or_default();
         self.find_points(process, entry);
         let has_random_instructions = self.trap_random_instructions(process, entry);
@@ -234,8 +245,10 @@ impl Tracer {
 
     /// Makes the vDSO of a newly executed program, if it has one, read the time from the tracer's table.
     fn patch_vdso_clock(&mut self, process: ProcessId, auxiliary: &[u8]) -> io::Result<()> {
+        // `execve` has unmapped the former program's table and its budget of reads.
         self.processes[process].clock_table = ClockTable::None;
         self.processes[process].reads_over_budget = 0;
+
         let Some(start) = auxiliary_entry(auxiliary, AT_SYSINFO_EHDR) else { return Ok(()) };
         let Some(patches) = &*PATCHES else {
             return Err(io::Error::other(
@@ -246,6 +259,7 @@ impl Tracer {
         for (offset, code) in &patches.writes {
             self.processes[process].memory.write(start + offset, code)?;
         }
+        // On ARM64, the patches include code that must run before the program does.
         start_at_prologue(self.processes[process].pid, start + patches.prologue)?;
         self.move_time_table(process, ClockTable::Fixed(start + patches.table))
     }

@@ -347,13 +347,15 @@ impl Contents {
         let name = name.map(Path::to_owned);
 
         if let Some(dirty) = self.files.iter_mut().find(|dirty| dirty.id == id) {
+            // A file that has left the node's folder keeps its last name there.
             if name.is_some() {
                 dirty.name = name;
             }
-        } else if let Ok(file) = self.reuse_or_reopen(id, file) {
-            self.files.push(Dirty::new(file, id, name, length));
         } else {
-            self.note_unrecorded(name);
+            match self.reuse_or_reopen(id, file) {
+                Ok(handle) => self.files.push(Dirty::new(handle, id, name, length)),
+                Err(_) => self.note_unrecorded(name),
+            }
         }
 
         if self.files.len() > MAX_FILES {

@@ -73,11 +73,17 @@ impl Tracer {
     }
 
     /// Opens one end of a copy. Fails with `EXDEV` unless the file would be on the file system of `/tmp` in real time.
+    ///
+    /// The copy starts at the offset that the program keeps at `offset_pointer`, or at the file's position if that
+    /// pointer is null.
     fn open_copy_end(&self, thread: ThreadId, fd: i32, offset_pointer: u64, tmp_device: u64) -> io::Result<CopyEnd> {
         let Thread { process, node, .. } = self.threads[thread];
         let process = &self.processes[process];
         let mut file = File::from(process.descriptor(fd)?.ok_or(rustix::io::Errno::BADF)?);
-        let is_on_tmp_device = match process.path_of(fd).and_then(|path| self.sandbox.private(node, &path)) {
+
+        let private_path = process.path_of(fd).and_then(|path| self.sandbox.private(node, &path));
+        let is_on_tmp_device = match private_path {
+            // The overlay hides the device of a private file. Only `/dev/shm` counts as another file system.
             Some(private) => !private.starts_with(MEMORY),
             None => file.metadata()?.dev() == tmp_device,
         };

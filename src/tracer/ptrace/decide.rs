@@ -78,9 +78,12 @@ impl Tracer {
         Decision::failure(Errno::NOSYS)
     }
 
-    /// Notes a call that has succeeded or timed out. Any other call has had no effect.
+    /// Adds `remark` about a call that is not simulated to the run's notes, if the call has succeeded or timed out.
+    /// Any other call has had no effect.
     pub(super) fn on_noted_call_end(&mut self, thread: ThreadId, remark: &'static str, result: i64) {
-        let has_timed_out = matches!(result.wrapping_neg() as i32, libc::EAGAIN | libc::ETIMEDOUT);
+        let errno = result.wrapping_neg() as i32;
+        // `semtimedop` reports a timeout as `EAGAIN`.
+        let has_timed_out = matches!(errno, libc::EAGAIN | libc::ETIMEDOUT);
         if result >= 0 || has_timed_out {
             let Thread { node, last_call, .. } = self.threads[thread];
             self.nondeterminism.record_unsimulated(&self.names[node], last_call, remark);

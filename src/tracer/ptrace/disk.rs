@@ -228,19 +228,21 @@ impl Disk {
         Sync { ranges, contents: last_content_change, names: last_name_change }
     }
 
-    /// Starts a sync in the node's folder, or returns the error that the disk fault causes.
+    /// Starts a sync, or returns the error that the disk fault causes. Faults affect only the node's folder.
     ///
     /// A failure has two side effects. All syncs in progress finish at once, and the unsynced pages in the ranges of
     /// `scope` are abandoned, so that no later sync writes them.
-    pub(super) fn try_sync(&mut self, scope: Scope) -> Result<Sync, Errno> {
-        if let Err(error) = self.admit(Demand { grows: false, syncs: true }) {
+    pub(super) fn admit_sync(&mut self, SyncTarget { scope, is_on_disk }: SyncTarget) -> Result<Sync, Errno> {
+        let admitted = if is_on_disk { self.admit(Demand { grows: false, syncs: true }) } else { Ok(()) };
+        if let Err(error) = admitted {
             self.abandon_unsynced_pages(scope);
             return Err(error);
         }
         Ok(self.begin_sync(scope))
     }
 
-    /// Gives up on the pages in the ranges of `scope`, as Linux does after a failed sync.
+    /// Gives up on the pages in the ranges of `scope`, as Linux does after a failed sync. The scope of a folder or of
+    /// the whole disk names no ranges, so its pages can still be synced.
     fn abandon_unsynced_pages(&mut self, scope: Scope) {
         // The syncs under way are going to report success, so their pages must not be abandoned.
         for (_, sync) in std::mem::take(&mut self.syncing) {
@@ -275,7 +277,7 @@ impl Disk {
     }
 
     /// Finishes the syncs of a thread that is about to return from its call.
-    pub(super) fn on_return(&mut self, thread: ThreadId) {
+    pub(super) fn finish_syncs_of(&mut self, thread: ThreadId) {
         while let Some(index) = self.syncing.iter().position(|(waiting, _)| *waiting == thread) {
             let (_, sync) = self.syncing.remove(index);
             self.finish_sync(&sync);

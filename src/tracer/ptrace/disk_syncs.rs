@@ -15,10 +15,11 @@ use super::registers::Call;
 use crate::folders::MEMORY;
 
 impl OpenFile {
-    /// Returns what `fsync` of this file or folder covers.
-    pub(super) fn scope(&self) -> Scope {
+    /// Returns the target of an `fsync` of this file or folder.
+    pub(super) fn sync_target(&self) -> SyncTarget {
         let id = FileId::of(&self.status);
-        if self.status.is_dir() { Scope::Folder(id) } else { Scope::Ranges(vec![(id, WHOLE_FILE)]) }
+        let scope = if self.status.is_dir() { Scope::Folder(id) } else { Scope::Ranges(vec![(id, WHOLE_FILE)]) };
+        SyncTarget { scope, is_on_disk: self.is_on_disk() }
     }
 }
 
@@ -35,16 +36,18 @@ impl Tracer {
     /// folder. A successful sync begins now, and a follow-up completes it when the call returns.
     pub(super) fn sync_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let node = self.threads[thread].node;
-        let Some(SyncTarget { scope, is_on_disk }) = self.sync_target(thread, call)? else { return Ok(Decision::Pass) };
+        // A call that syncs no file is left to the kernel.
+        let Some(target) = self.sync_target(thread, call)? else { return Ok(Decision::Pass) };
+        let is_on_disk = target.is_on_disk;
         self.sample_sync_delay(thread);
 
-        let disk = &mut self.nodes[node].disk;
-        let begun = if is_on_disk { disk.try_sync(scope) } else { Ok(disk.begin_sync(scope)) };
-        let sync = match begun {
+        let sync = match self.nodes[node].disk.admit_sync(target) {
             Ok(sync) => sync,
             Err(error) => return Ok(Decision::failure(error)),
         };
-        self.pass_with_follow_up(thread, self.disk_follow_up(node, is_on_disk, DiskWork::Sync(vec![sync])));
+        let follow_up = self.disk_follow_up(node, is_on_disk, DiskWork::Sync(vec![sync]));
+        // The follow-up runs even though the real call is skipped.
+        self.pass_with_follow_up(thread, follow_up);
         Ok(Decision::Return(0))
     }
 
@@ -66,7 +69,7 @@ impl Tracer {
             // `fsync` and `fdatasync`.
             (_, [fd, ..]) => {
                 let Some(open) = self.open_file(thread, fd)? else { return Ok(None) };
-                Ok(Some(SyncTarget { scope: open.scope(), is_on_disk: open.is_on_disk() }))
+                Ok(Some(open.sync_target()))
             }
         }
     }

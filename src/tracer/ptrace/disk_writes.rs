@@ -103,6 +103,11 @@ const fn write_options(call: &Call) -> i32 {
 }
 
 impl OpenFile {
+    /// Returns whether the tracer follows changes through this descriptor. The host's files are not simulated.
+    fn is_private_and_writable(&self) -> bool {
+        self.private.is_some() && self.is_writable()
+    }
+
     /// Returns the range of the file that a write asks for, or the error with which the kernel would reject it.
     fn range_of(&self, WriteRequest { offset, count, options }: WriteRequest) -> Result<Range<u64>, Errno> {
         if offset.is_some_and(|offset| offset.cast_signed() < 0) {
@@ -205,7 +210,9 @@ impl Tracer {
         if open.syncs(options) {
             self.sample_sync_delay(thread);
         }
-        if open.private.is_none() || !open.is_writable() {
+
+        // The kernel writes to the host's files, and rejects a write to a file that is not writable.
+        if !open.is_private_and_writable() {
             return Ok(Decision::Pass);
         }
         self.write_to_private_file(thread, call, open, options)
@@ -268,12 +275,13 @@ impl Tracer {
         self.pass_with_follow_up(thread, follow_up);
     }
 
-    /// Handles `ftruncate`, `fallocate`, and the requests of `ioctl` that clone blocks.
+    /// Handles `ftruncate`, `fallocate`, and the requests of `ioctl` that clone blocks. A call on a file of the host
+    /// passes without a record, and so does a call whose descriptor or arguments the kernel will reject.
     pub(super) fn resize_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let node = self.threads[thread].node;
         let [fd, ..] = call.arguments;
         let Some(open) = self.open_file(thread, fd)? else { return Ok(Decision::Pass) };
-        if open.private.is_none() || !open.is_writable() {
+        if !open.is_private_and_writable() {
             return Ok(Decision::Pass);
         }
 
@@ -337,6 +345,7 @@ impl Tracer {
         let [_, request, argument, ..] = call.arguments;
         if request as u32 == FICLONE {
             let source = self.open_file(thread, argument)?;
+            // The kernel rejects a source that is not a file, so any range will do for one.
             Ok(source.map_or(WHOLE_FILE, |source| 0..source.status.len()))
         } else {
             self.read_clone_range(thread, argument)
@@ -359,7 +368,8 @@ impl Tracer {
         Ok(start..start.saturating_add(length))
     }
 
-    /// Prepares for a call that sets the length of a private file. Returns an error if the call must fail.
+    /// Prepares for a call that sets the length of a private file. Returns the work to do at the call's exit, if there
+    /// is any, or the error with which the call must fail.
     pub(super) fn prepare_truncation(
         &mut self,
         node: usize,
@@ -382,6 +392,8 @@ impl Tracer {
 
     /// Prepares for a call that may change the length of a private file, and that replaces or removes a range of it.
     /// Faults apply if the file has a `name` in the node's folder. A call that `grows` the file needs free space.
+    ///
+    /// Returns the work to do at the call's exit, if there is any, or the error with which the call must fail.
     fn prepare_reshape(
         &mut self,
         node: usize,
@@ -391,10 +403,14 @@ impl Tracer {
         grows: bool,
     ) -> Result<Option<FollowUp>, Errno> {
         let disk = &mut self.nodes[node].disk;
-        if name.is_some() {
+        let is_on_disk = name.is_some();
+        if is_on_disk {
             disk.admit(Demand { grows, syncs: false })?;
         }
-        let before = disk.contents().and_then(|contents| contents.begin_change(file, name, replaced));
-        Ok(self.disk_follow_up(node, name.is_some(), DiskWork::Reshape(before)))
+        let before = match disk.contents() {
+            Some(contents) => contents.begin_change(file, name, replaced),
+            None => None,
+        };
+        Ok(self.disk_follow_up(node, is_on_disk, DiskWork::Reshape(before)))
     }
 }
