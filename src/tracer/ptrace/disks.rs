@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::{self, Path, PathBuf};
 
 use rustix::fs::{OFlags, fcntl_getfl};
 use rustix::io::Errno;
 
 use super::Tracer;
 use super::contents::FileId;
-use super::disk::{Cache, Demand};
+use super::disk::{Cache, Demand, Disk};
 use super::file_calls::{DiskCall, DiskWork, FollowUp};
 use super::names::{Change, NameChange};
 use super::process::{Decision, KnownFile, KnownFileKey, Resume, Thread, ThreadId, ThreadState};
@@ -81,7 +81,8 @@ impl Tracer {
         self.lose_unsynced_changes(node)
     }
 
-    /// Undoes some of the unsynced changes in a node's folder, and returns their descriptions.
+    /// Undoes some of the unsynced changes in a node's folder, and returns their descriptions. A disk without a cache
+    /// records no changes, and therefore loses none.
     fn lose_unsynced_changes(&mut self, node: usize) -> io::Result<Vec<String>> {
         let disk = &mut self.nodes[node].disk;
         let folder = self.sandbox.folder_of(node);
@@ -89,10 +90,12 @@ impl Tracer {
 
         // Names come first, because they decide which files are in the folder.
         let undone_names = names.lose(&self.sandbox, &mut self.inodes, &folder, &mut disk.rng);
+
         let dirty_files = contents.files();
         for file in &dirty_files {
             self.inodes.on_power_failure(*file);
         }
+        // Listing walks the whole folder, so it is skipped if no file needs its path.
         let paths =
             if dirty_files.is_empty() { BTreeMap::new() } else { list_files(&self.sandbox.for_tracer(&folder)) };
         let undone_contents = contents.lose(|id| paths.get(&id).cloned(), &mut disk.rng)?;
@@ -159,8 +162,7 @@ impl Tracer {
 
     /// Returns the notes about changes to files that a disk fault or a power failure did not reach.
     pub(super) fn disk_warnings(&self) -> impl Iterator<Item = String> {
-        let disks = || self.names.iter().zip(self.nodes.iter().map(|state| &state.disk));
-        let first_mapped = disks().find_map(|(node, disk)| Some((node, disk.mapped_during_fault.as_ref()?.display())));
+        let first_mapped = self.first_noted_file(|disk| disk.mapped_during_fault.as_deref());
         let mapping_warning = first_mapped.map(|(node, file)| {
             format!(
                 "{node} had {file} mapped into memory for writing during a disk fault. Writes to mapped memory \
@@ -168,7 +170,7 @@ impl Tracer {
             )
         });
 
-        let first_unrecorded = disks().find_map(|(node, disk)| Some((node, disk.unrecorded.as_ref()?.display())));
+        let first_unrecorded = self.first_noted_file(|disk| disk.unrecorded.as_deref());
         let recording_warning = first_unrecorded.map(|(node, file)| {
             format!(
                 "not all unsynced changes of {node} could be recorded, first for {file}. Its power failures may have \
@@ -176,6 +178,14 @@ impl Tracer {
             )
         });
         [mapping_warning, recording_warning].into_iter().flatten()
+    }
+
+    /// Finds the first node whose disk has noted a file for a warning. Returns the names of the node and the file.
+    fn first_noted_file(&self, noted_file: fn(&Disk) -> Option<&Path>) -> Option<(&str, path::Display<'_>)> {
+        self.names.iter().zip(&self.nodes).find_map(|(name, node)| {
+            let file = noted_file(&node.disk)?;
+            Some((name.as_str(), file.display()))
+        })
     }
 
     /// Returns the path of a private file within a node's folder, if it is there.
@@ -201,19 +211,23 @@ impl Tracer {
     }
 
     /// Looks up a thread's file descriptor. Returns `None` unless it is a regular file or a folder. A descriptor with
-    /// `O_PATH` does not count, because the kernel refuses to read, write or sync through it.
+    /// `O_PATH` does not count.
     pub(super) fn open_file(&self, thread: ThreadId, fd: u64) -> io::Result<Option<OpenFile>> {
         let process = &self.processes[self.threads[thread].process];
         let Some(descriptor) = process.descriptor(fd as i32)? else { return Ok(None) };
         self.examine_file(thread, fd, descriptor.into())
     }
 
-    /// Like [`Tracer::open_file`], for a caller that already has a duplicate of the file descriptor.
+    /// Describes `file`, a duplicate of a thread's `fd`. Returns `None` unless it is a regular file or a folder.
     pub(super) fn examine_file(&self, thread: ThreadId, fd: u64, file: File) -> io::Result<Option<OpenFile>> {
         let status = file.metadata()?;
         let flags = fcntl_getfl(&file)?;
         let is_file_or_folder = status.is_file() || status.is_dir();
-        if !is_file_or_folder || flags.contains(OFlags::PATH) {
+        if !is_file_or_folder {
+            return Ok(None);
+        }
+        // The kernel refuses to read, write or sync through a descriptor with `O_PATH`.
+        if flags.contains(OFlags::PATH) {
             return Ok(None);
         }
 
@@ -248,16 +262,21 @@ impl Tracer {
         self.apply_read_fault_to(thread, call.arguments[0])
     }
 
-    /// Like [`Tracer::apply_read_fault`], for any call that reads from this file descriptor.
+    /// Returns the failure of a call that reads from `fd` on a broken disk, or `None` if the read can proceed.
     pub(super) fn apply_read_fault_to(&mut self, thread: ThreadId, fd: u64) -> io::Result<Option<Decision>> {
         let node = self.threads[thread].node;
-        let fails = self.nodes[node].disk.fault == Some(DiskFault::Error)
-            && self.open_file(thread, fd)?.is_some_and(|open| open.is_on_disk());
-        if !fails {
+        // No other fault affects reads, so the costly lookup of the file is usually skipped.
+        if self.nodes[node].disk.fault != Some(DiskFault::Error) {
             return Ok(None);
         }
+        let is_on_disk = self.open_file(thread, fd)?.is_some_and(|open| open.is_on_disk());
+        if !is_on_disk {
+            return Ok(None);
+        }
+
         // `admit` picks the error and counts the failure.
-        let admitted = self.nodes[node].disk.admit(Demand::default());
+        let read = Demand { grows: false, syncs: false };
+        let admitted = self.nodes[node].disk.admit(read);
         Ok(admitted.err().map(Decision::failure))
     }
 
@@ -285,14 +304,18 @@ impl Tracer {
         result: i64,
         resume: Resume,
     ) -> io::Result<Option<Resume>> {
-        let count = u64::try_from(result).ok();
-        let mut may_stall = call.stalls;
-        if let DiskWork::Submit(submission) = &call.work {
+        let has_succeeded = result >= 0;
+        let count = if has_succeeded { result.cast_unsigned() } else { 0 };
+        let may_stall = match call.work {
             // Even a failed submission has requests to restore. Only one that has changed the disk stalls.
-            may_stall = self.finish_submission(thread, submission, count.unwrap_or(0))?;
-        } else if let Some(count) = count {
-            self.record_disk_work(thread, call.work, count);
-        }
+            DiskWork::Submit(submission) => self.finish_submission(thread, &submission, count)?,
+            work @ (DiskWork::Write(_) | DiskWork::Reshape(_) | DiskWork::Sync(_)) => {
+                if has_succeeded {
+                    self.record_disk_work(thread, work, count);
+                }
+                call.stalls
+            }
+        };
 
         if may_stall && self.nodes[self.threads[thread].node].disk.is_stalled() {
             self.hold_on_stalled_disk(thread, resume);
@@ -329,18 +352,28 @@ impl Tracer {
         disk.fault_count += 1;
     }
 
-    /// Prepares for a call that changes a private folder. Returns an error if the call must fail. Such a call never
-    /// stalls, because the kernel only changes its cache.
+    /// Applies the disk fault to a call that changes a private folder. Returns the error with which the call must fail,
+    /// or else the follow-up, if one is needed, that records the change so that a power failure can undo it.
+    ///
+    /// Such a call never stalls, because the kernel only changes its cache.
     pub(super) fn prepare_name_change(&mut self, node: usize, change: Change) -> Result<Option<FollowUp>, Errno> {
+        // The simulated disk holds only the node's folder.
         let folder = self.sandbox.folder_of(node);
-        if !change.paths().iter().any(|path| path.starts_with(&folder)) {
+        let is_on_disk = change.paths().iter().any(|path| path.starts_with(&folder));
+        if !is_on_disk {
             return Ok(None);
         }
-        self.nodes[node].disk.admit(Demand { grows: matches!(change, Change::Create(_)), syncs: false })?;
-        if self.nodes[node].disk.cache.is_none() {
+
+        let disk = &mut self.nodes[node].disk;
+        let needs_space = matches!(change, Change::Create(_));
+        disk.admit(Demand { grows: needs_space, syncs: false })?;
+
+        let simulates_power_failures = disk.cache.is_some();
+        if !simulates_power_failures {
             return Ok(None);
         }
-        Ok(Some(FollowUp::RecordName(NameChange::before(change, self.now, &mut self.sandbox))))
+        let undo_record = NameChange::before(change, self.now, &mut self.sandbox);
+        Ok(Some(FollowUp::RecordName(undo_record)))
     }
 
     pub(super) fn record_name_change(&mut self, node: usize, change: NameChange) {

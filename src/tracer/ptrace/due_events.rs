@@ -24,7 +24,9 @@ impl Tracer {
     ///
     /// Fails if one of the tracer's own system calls fails.
     pub fn wake_due(&mut self) -> io::Result<()> {
-        if self.exchange()? {
+        let has_network_progressed = self.exchange()?;
+        if has_network_progressed {
+            // The other events stay due, so data that arrives at a thread's deadline comes before its timeout.
             return Ok(());
         }
         self.schedule.release(self.now);

@@ -90,6 +90,7 @@ impl Tracer {
             NO_EVENT if status == EXIT_STOP => self.on_call_exit(thread),
             NO_EVENT => self.on_signal(thread, signal),
             event if signal == libc::SIGTRAP => self.on_ptrace_event(thread, event),
+            // All events that the tracer has asked for come with `SIGTRAP`.
             _ => Ok(Some(Resume::Continue)),
         };
         // ptrace requests fail for a thread that was killed while stopped. A later wait reports its exit.
@@ -151,6 +152,7 @@ impl Tracer {
         let file_call = self.threads[thread].file_call.take();
         let resume = match file_call.and_then(|call| call.follow_up) {
             Some(FollowUp::Disk(call)) => self.finish_disk_call(thread, call, result, Resume::Continue)?,
+            // `has_avoidable_exit_stop` has ruled out any other follow-up, so only the delay is left.
             _ => Some(Resume::Continue),
         };
         let Some(resume) = resume else { return Ok(None) };
@@ -355,15 +357,21 @@ impl Tracer {
         self.resume(thread, Resume::Continue)
     }
 
-    /// Resumes the thread that created `process` with `vfork`. Call this once parent and child no longer share memory.
+    /// Resumes the thread that created `process` with `vfork`, if any. Call this once parent and child no longer share
+    /// memory.
     fn resume_vfork_caller(&mut self, process: ProcessId) -> io::Result<()> {
-        let Some(vfork_caller) = self.processes[process].vfork_caller.take() else { return Ok(()) };
-        if !matches!(self.threads[vfork_caller].state, ThreadState::InVfork) {
+        let vfork_caller = self.processes[process].vfork_caller.take();
+        let Some(caller) = vfork_caller else { return Ok(()) };
+        // The caller may have been killed while it was suspended.
+        if !matches!(self.threads[caller].state, ThreadState::InVfork) {
             return Ok(());
         }
-        let Some(status) = await_status(self.threads[vfork_caller].tid)? else { return Ok(()) };
-        if let Some(resume) = self.on_stop(vfork_caller, status)? {
-            self.make_ready(vfork_caller, resume);
+
+        // The kernel has released the caller, which now stops at the exit of its call unless it is gone.
+        let Some(status) = await_status(self.threads[caller].tid)? else { return Ok(()) };
+        let resume = self.on_stop(caller, status)?;
+        if let Some(resume) = resume {
+            self.make_ready(caller, resume);
         }
         Ok(())
     }

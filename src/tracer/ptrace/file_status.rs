@@ -158,10 +158,11 @@ impl Tracer {
     ) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
         // The tracer's own files, such as those that stand in for `/proc`, always have the current time.
-        let file = if private.starts_with(SYSTEM) { None } else { self.open_handle(private, link) };
-        let Some(file) = file else {
-            return write_times(&self.processes[process].memory, buffer, &InodeTimes::all_at(self.stamp(node)));
-        };
+        if private.starts_with(SYSTEM) {
+            return self.write_current_times(thread, buffer);
+        }
+        // The record of a file cannot be found without a handle, but the real times must still be hidden.
+        let Some(file) = self.open_handle(private, link) else { return self.write_current_times(thread, buffer) };
 
         let status = file.metadata()?;
         let times = self.settle_times(node, private, &file, &status);
@@ -172,11 +173,18 @@ impl Tracer {
         write_times(memory, buffer, &times)
     }
 
+    /// Sets all times in the status of a file to the current time of the thread's node.
+    fn write_current_times(&self, thread: ThreadId, buffer: StatusBuffer) -> io::Result<()> {
+        let Thread { process, node, .. } = self.threads[thread];
+        write_times(&self.processes[process].memory, buffer, &InodeTimes::all_at(self.stamp(node)))
+    }
+
     /// Replaces the device in the status of a file in `/dev/shm` or of a captured file.
     fn correct_device(&self, thread: ThreadId, private: &Path, buffer: StatusBuffer) -> io::Result<()> {
         if private.starts_with(MEMORY) {
             write_shm_device(&self.processes[self.threads[thread].process].memory, buffer)?;
         }
+        // A captured file poses as a terminal only for C's `stdio`, which asks with `fstat` and not with `statx`.
         if self.is_captured(private)
             && let StatusBuffer::Stat(address) = buffer
         {

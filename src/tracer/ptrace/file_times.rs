@@ -67,8 +67,14 @@ impl Tracer {
     /// works even if the file has been removed, and then the path `private`.
     pub(super) fn open_handle(&self, private: &Path, link: Option<&Path>) -> Option<File> {
         let open = |path: &Path, flags| rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC | flags, Mode::empty());
-        let linked = link.and_then(|link| open(link, OFlags::empty()).ok());
-        linked.or_else(|| open(&self.sandbox.for_tracer(private), OFlags::NOFOLLOW).ok()).map(File::from)
+        if let Some(link) = link
+            && let Ok(handle) = open(link, OFlags::empty())
+        {
+            return Some(handle.into());
+        }
+        // If `private` is a symbolic link, the handle must refer to the link itself.
+        let handle = open(&self.sandbox.for_tracer(private), OFlags::NOFOLLOW).ok()?;
+        Some(handle.into())
     }
 
     /// Returns the real status of a file, if it exists and is private.

@@ -34,6 +34,7 @@ impl Memory for ProcessMemory<'_> {
     /// Identifies a futex by its place in a file if it lies in a shared mapping, and otherwise by its address.
     fn word(&self, address: u64) -> FutexKey {
         let Process { node, pid, .. } = *self.process;
+        // Without readable maps, as after the process has ended, the futex counts as private.
         let maps = read_proc_text(format!("/proc/{pid}/maps")).unwrap_or_default();
         let mut regions = maps.lines().filter_map(|line| SharedRegion::parse(line.as_bytes()));
         let Some(region) = regions.find(|region| region.addresses.contains(&address)) else {
@@ -107,13 +108,18 @@ impl Tracer {
         }
     }
 
-    /// Releases the robust futexes of an exiting thread.
+    /// Releases the robust futexes of an exiting thread, and wakes their waiters.
     pub(super) fn release_robust_futexes(&mut self, thread: ThreadId) {
+        const NO_LIST: u64 = 0;
         let Thread { tid, process, virtual_tid, .. } = self.threads[thread];
-        if let Ok(list @ 1..) = system::robust_list(tid) {
-            let memory = ProcessMemory { id: process, process: &self.processes[process] };
-            let woken = self.futexes.release_robust(virtual_tid.cast_unsigned(), list, &memory);
-            self.wake_waiters(woken);
+        // The query fails for a thread that is already gone, which must not stop the exit of its process.
+        let list = system::robust_list(tid).unwrap_or(NO_LIST);
+        if list == NO_LIST {
+            return;
         }
+
+        let memory = ProcessMemory { id: process, process: &self.processes[process] };
+        let woken = self.futexes.release_robust(virtual_tid.cast_unsigned(), list, &memory);
+        self.wake_waiters(woken);
     }
 }

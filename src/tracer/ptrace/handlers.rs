@@ -87,15 +87,17 @@ impl Tracer {
 
     /// Handles `restart_syscall`, which resumes a call that a signal interrupted.
     pub(super) fn on_restart(&mut self, thread: ThreadId, _: &Call) -> io::Result<Decision> {
-        Ok(match self.threads[thread].interrupted.take() {
-            Some(Parked { waiting: Waiting::Futex(waiter), .. }) if !self.can_restart(&waiter, thread) => {
-                Decision::failure(Errno::AGAIN)
-            }
-            Some(Parked { waiting, due, on_timeout, mask, .. }) => {
-                Decision::Park { waiting, due: due.map(|due| due.node_time), on_timeout, mask }
-            }
-            None => Decision::Pass,
-        })
+        let interrupted = self.threads[thread].interrupted.take();
+        // The kernel itself restarts a call that the tracer had not parked.
+        let Some(Parked { waiting, due, on_timeout, mask, .. }) = interrupted else { return Ok(Decision::Pass) };
+
+        // Like a new futex wait, a restarted one fails if the futex word has changed.
+        if let Waiting::Futex(waiter) = &waiting
+            && !self.can_restart(waiter, thread)
+        {
+            return Ok(Decision::failure(Errno::AGAIN));
+        }
+        Ok(Decision::Park { waiting, due: due.map(|due| due.node_time), on_timeout, mask })
     }
 
     pub(super) fn on_getrandom(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {

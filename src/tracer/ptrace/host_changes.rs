@@ -70,12 +70,14 @@ impl Tracer {
         effect: Effect,
         paths: &[Resolved],
     ) -> Option<Decision> {
+        // Only renames and hard links have two paths.
         let [from, to] = paths else { return None };
         let changes_side = from.private.is_some() != to.private.is_some();
-        match &from.unnamed {
-            Some(descriptor) if changes_side => self.cross_unnamed(thread, call, effect, descriptor, [from, to]),
-            _ => self.cross_named(thread, call, effect, [from, to]),
+        // The sandbox moves and links files by name, so a file that has none needs a temporary one.
+        if changes_side && let Some(descriptor) = &from.unnamed {
+            return self.cross_unnamed(thread, call, effect, descriptor, [from, to]);
         }
+        self.cross_named(thread, call, effect, [from, to])
     }
 
     /// Implements [`Tracer::cross_call`] for a file that only `descriptor`, a link in `/proc`, leads to. The file gets

@@ -197,7 +197,8 @@ fn socket_address(address: Ipv4Addr) -> Vec<u8> {
 fn socket_row(index: usize, socket: &SocketEntry, user: u32) -> String {
     let is_v6 = socket.family == Family::V6;
     let local = hex_address(socket.local, is_v6);
-    let peer = hex_address(socket.peer.unwrap_or(SocketAddr::new(socket.family.unspecified(), 0)), is_v6);
+    let no_peer = SocketAddr::new(socket.family.unspecified(), 0);
+    let peer = hex_address(socket.peer.unwrap_or(no_peer), is_v6);
     // The numbers of the states are those in `netinet/tcp.h`.
     let state = match socket.state {
         EntryState::Established => 1,
@@ -205,9 +206,11 @@ fn socket_row(index: usize, socket: &SocketEntry, user: u32) -> String {
         EntryState::Closed => 7,
         EntryState::Listening => 10,
     };
-    let queues = "00000000:00000000 00:00000000 00000000";
+    let queues_and_timers = "00000000:00000000 00:00000000 00000000";
+    let timeout = 0;
     let inode = socket.inode;
-    format!("{index:4}: {local} {peer} {state:02X} {queues} {user:5} 0 {inode:<10} 1 0 100 0 0 10 0\n")
+    let statistics = "1 0 100 0 0 10 0";
+    format!("{index:4}: {local} {peer} {state:02X} {queues_and_timers} {user:5} {timeout} {inode:<10} {statistics}\n")
 }
 
 /// Formats an address as the tables in `/proc/net` do: as 32-bit words in the machine's byte order, and a port.

@@ -78,7 +78,9 @@ pub(super) struct Inodes(BTreeMap<FileId, (Option<SystemTime>, Inode)>);
 impl Inodes {
     /// Returns the record of the file with this real status, and creates it if the file is unknown.
     pub(super) fn record_mut(&mut self, status: &Metadata) -> &mut Inode {
+        // Not every file system reports a time of creation.
         let born = status.created().ok();
+        // An unknown folder counts as modified at the start of the run. An unknown file keeps its stored time.
         let new_inode = || if status.is_dir() { Inode::new(START_OF_RUN) } else { Inode::default() };
         let (recorded_birth, inode) = self.0.entry(FileId::of(status)).or_insert_with(|| (born, new_inode()));
         // A copy that the overlay has made may have the number of a removed file, but has another time of creation.

@@ -171,6 +171,7 @@ fn list_entries(request: &Request, port: u32, interface: &Interface) -> Vec<u8> 
             let payloads = interface.describe_addresses(family.into());
             payloads.iter().flat_map(|payload| entry(libc::RTM_NEWADDR, payload)).collect()
         }
+        // All other lists, such as those of routes and neighbors, are empty on a node.
         _ => Vec::new(),
     }
 }

@@ -19,11 +19,17 @@ impl Tracer {
     /// Returns whether a call writes to the node's stderr or loads the time zone, which loggers do for their first
     /// timestamp. Remembers whether the thread has opened a time zone, so that its next reads are recognized too.
     pub(super) fn track_logging(&mut self, thread: ThreadId, call: &Call) -> bool {
+        if WRITES.contains(&call.number) {
+            let [fd, ..] = call.arguments;
+            return self.is_stderr(thread, fd as i32);
+        }
+
         let process = &self.processes[self.threads[thread].process];
         let path = match (call.number, call.arguments) {
             (libc::SYS_openat, [_, path_pointer, ..]) => process.memory.read_path(path_pointer).ok(),
             (libc::SYS_read, [fd, ..]) if self.threads[thread].is_loading_time_zone => process.path_of(fd as i32),
-            (number, [fd, ..]) => return WRITES.contains(&number) && self.is_stderr(thread, fd as i32),
+            // Other calls neither start nor end the loading of a time zone.
+            _ => return false,
         };
         let loads_time_zone = path.is_some_and(|path| is_time_zone(&path));
         self.threads[thread].is_loading_time_zone = loads_time_zone;

@@ -102,6 +102,7 @@ fn pages_at(address: u64, length: u64) -> Range<u64> {
 impl Tracer {
     /// Lists the shared mappings of a process, as far as they lie in `addresses`.
     fn mappings(&self, process: ProcessId, addresses: &Range<u64>) -> Vec<Mapping> {
+        // A process that has ended has no such file, and no mappings either.
         let maps = fs::read(format!("/proc/{}/maps", self.processes[process].pid)).unwrap_or_default();
         maps.split(|byte| *byte == b'\n').filter_map(|line| Mapping::parse(line, addresses)).collect()
     }
@@ -115,27 +116,33 @@ impl Tracer {
         Some((File::open(path).ok()?, name))
     }
 
-    /// Handles `mmap` of a file that is shared and writable.
+    /// Handles `mmap`. The kernel runs the call, and the tracer only notes a private file that becomes writable.
     pub(super) fn map_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let [_, _, access, flags, fd, _] = call.arguments;
         let node = self.threads[thread].node;
         let is_shared = flags as i32 & libc::MAP_SHARED != 0;
         let is_anonymous = flags as i32 & libc::MAP_ANONYMOUS != 0;
         let is_writable = access as i32 & libc::PROT_WRITE != 0;
-        if is_anonymous || !is_shared || !is_writable {
-            return Ok(Decision::Pass);
-        }
-
-        let open = self.open_file(thread, fd)?.filter(OpenFile::is_writable);
-        if let Some(OpenFile { file, status, private: Some(private), name, .. }) = open {
-            // Store the virtual modification time in the file now. If the file later shows a time from the real clock,
-            // the program must have written through the mapping.
-            self.settle_times(node, &private, &file, &status);
-            if let Some(name_on_disk) = name {
-                self.on_writable(node, &file, &name_on_disk);
+        let can_change_file = is_shared && is_writable && !is_anonymous;
+        if can_change_file {
+            // The kernel refuses such a mapping unless the file is open for writing.
+            let writable_file = self.open_file(thread, fd)?.filter(OpenFile::is_writable);
+            if let Some(open) = writable_file {
+                self.prepare_mapped_writes(node, &open);
             }
         }
         Ok(Decision::Pass)
+    }
+
+    /// Prepares to notice writes through a new mapping of a file. The host's files are not tracked.
+    fn prepare_mapped_writes(&mut self, node: usize, open: &OpenFile) {
+        let Some(private) = &open.private else { return };
+        // Store the virtual modification time in the file now. If the file later shows a time from the real clock,
+        // the program must have written through the mapping.
+        self.settle_times(node, private, &open.file, &open.status);
+        if let Some(name_on_disk) = &open.name {
+            self.on_writable(node, &open.file, name_on_disk);
+        }
     }
 
     /// Handles `mprotect` and `pkey_mprotect` that make memory writable.
@@ -154,10 +161,12 @@ impl Tracer {
 
     /// Records that a file in a node's folder is writable through a mapping.
     fn on_writable(&mut self, node: usize, file: &File, name: &Path) {
+        // Without a status, the inode's record cannot be found, but the disk must still learn of the mapping.
         if let Ok(status) = file.metadata() {
             self.inodes.on_map(&status);
         }
         let disk = &mut self.nodes[node].disk;
+        // No fault reaches a write to mapped memory, so the first such file is kept for a warning.
         if affects_writes(disk.fault) {
             disk.mapped_during_fault.get_or_insert_with(|| name.to_owned());
         }

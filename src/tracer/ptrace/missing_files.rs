@@ -37,11 +37,13 @@ impl Tracer {
     ///
     /// `path` is the absolute form of `given`. If the call `creates` the file, its parent folder is checked instead.
     pub(super) fn record_lookup(&mut self, node: usize, given: &Given, path: &Path, creates: bool) {
+        // The working directory is private, so a path of the host cannot be in it.
         let Some(private) = self.sandbox.private(node, path) else { return };
         let wanted = if creates { private.parent().unwrap_or(&private) } else { &private };
         let start_folder = self.private_start_folder(node, given);
         let folder = self.initial_working_folder(node, start_folder.as_deref());
         let Ok(name) = wanted.strip_prefix(&folder) else { return };
+        // The working directory starts empty, so only the files that the run has written exist there.
         if self.sandbox.is_written(wanted) {
             return;
         }

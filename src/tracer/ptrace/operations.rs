@@ -90,10 +90,14 @@ impl Tracer {
         channel: Channel,
     ) -> io::Result<Decision> {
         let memory = &self.processes[self.threads[thread].process].memory;
+        // The kernel reports invalid arguments itself.
         let Ok(operation) = Operation::read(call, memory, file, channel) else { return Ok(Decision::Pass) };
-        if !is_plain_blocking_write(&operation) || !may_block(&operation) {
+        let needs_tracer = is_plain_blocking_write(&operation) && may_block(&operation);
+        if !needs_tracer {
             return Ok(Decision::Pass);
         }
+
+        // The query fails for a pipe, which has no timeout.
         let timeout = socket_timeout(&operation.file, Timeout::Send).ok().flatten();
         self.begin(thread, operation, timeout)
     }

@@ -83,7 +83,7 @@ impl Tracer {
     /// Records that the next bytes in the node's stderr pipe come from `thread`, which is about to run.
     ///
     /// Each span names a thread and the offset in the pipe's unread data at which its output starts. No span is added
-    /// if the thread cannot write to stderr now, or if it owns the last span already.
+    /// if the thread cannot write to stderr now, if stderr is not piped, or if the thread owns the last span already.
     pub(super) fn begin_stderr_span(&mut self, thread: ThreadId) {
         let Thread { process, node, .. } = self.threads[thread];
         if !self.changeable_outputs(thread).stderr {
@@ -96,6 +96,7 @@ impl Tracer {
 
         // Avoid the `ioctl` if the pipe must be empty. Every writer has a span, except for untracked threads.
         let is_pipe_empty = spans.is_empty() && self.untracked.is_empty();
+        // `FIONREAD` does not fail on an open pipe.
         let start = if is_pipe_empty { 0 } else { rustix::io::ioctl_fionread(&*pipe).unwrap_or(0) as usize };
         // Drop the previous span if its thread has written nothing.
         spans.pop_if(|last| last.start == start);

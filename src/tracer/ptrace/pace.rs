@@ -96,6 +96,11 @@ impl Tracer {
         if !self.may_delay(thread, call) {
             return Ok(None);
         }
+        let is_logging = self.track_logging(thread, call);
+        if is_logging && !self.may_delay_logging(thread) {
+            return Ok(None);
+        }
+
         let filter_installation = self.trap_stdout(thread, call)?;
         if filter_installation.is_some() {
             return Ok(filter_installation);
@@ -111,17 +116,10 @@ impl Tracer {
         jitter.max(wake_delay)
     }
 
-    /// Returns whether the call that a thread has entered is eligible for a delay.
-    fn may_delay(&mut self, thread: ThreadId, call: &Call) -> bool {
+    /// Returns whether the run has delays, and they apply to this thread and this kind of call.
+    fn may_delay(&self, thread: ThreadId, call: &Call) -> bool {
         let has_delays = self.pace.is_some() || self.switches.cpus > 1;
-        if !has_delays || !self.is_concurrent(thread) {
-            return false;
-        }
-        let is_paced_call = syscalls::find(call.number).is_some_and(|row| row.is_paced);
-        if !is_paced_call {
-            return false;
-        }
-        !self.track_logging(thread, call) || self.may_delay_logging(thread)
+        has_delays && self.is_concurrent(thread) && syscalls::find(call.number).is_some_and(|row| row.is_paced)
     }
 
     /// Returns whether a thread's logging takes time. It does only if another thread could run meanwhile.
@@ -149,11 +147,11 @@ impl Tracer {
         let Thread { at_exit, file_call, delay, .. } = &self.threads[thread];
         let is_skipped = matches!(resume, Resume::Return(_));
         let stops_at_exit = at_exit.is_some() || file_call.is_some() || self.log.is_some();
-        if delay.is_none() || !is_skipped || stops_at_exit {
-            return false;
+        let holds_now = is_skipped && delay.is_some() && !stops_at_exit;
+        if holds_now {
+            self.hold_for_delay(thread, resume);
         }
-        self.hold_for_delay(thread, resume);
-        true
+        holds_now
     }
 
     /// Holds a thread at the exit of its system call if the call has a delay. Otherwise returns `resume`.

@@ -199,6 +199,7 @@ impl Tracer {
         let Lookups { paths, replaced, temporary_file } = lookups;
         let touches = self.touches_of(thread, call, effect, open_flags, &paths)?;
         let prepared = match temporary_file {
+            // The call reaches only the stand-in for a simulated file, so there is no effect to prepare.
             Some(file) => Ok(Some(FollowUp::Remove(file))),
             None => self.prepare_effect(path_call, &paths),
         };
@@ -210,6 +211,7 @@ impl Tracer {
         // The tracer itself carries out a rename or a link between the run's files and the host's.
         let emulated = self.cross_call(thread, call, effect, &paths);
         let decision = if let Some(decision) = emulated {
+            // The follow-up is still registered, but the tracer's result replaces the decision to pass the call.
             self.pass_with_follow_up(thread, follow_up);
             decision
         } else {
@@ -388,6 +390,8 @@ impl Tracer {
 
     /// Finds the file that a path leads to. If the call changes that file, also prepares the sandbox for the change.
     fn resolve_path(&mut self, thread: ThreadId, path: UnresolvedPath<'_>, usage: Usage) -> Resolved {
+        // Following links takes system calls. The exact file matters only if the call changes or describes it, or if a
+        // link may lead to an exposed file, which needs a detour.
         let must_resolve_links = usage.need.is_some() || usage.describes || self.sandbox.has_exposed();
         if must_resolve_links {
             return self.resolve_through_links(thread, path, usage);

@@ -142,10 +142,11 @@ impl Tracer {
         if is_unknown { Ok(Some(Decision::failure(Errno::INVAL))) } else { Ok(None) }
     }
 
-    /// Handles `clock_getres` of a CPU clock.
+    /// Handles `clock_getres`. If the clock's ID contains a virtual PID or TID, the kernel gets the real one instead.
     pub(super) fn on_clock_resolution(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let clock = call.arguments[0] as i32;
         let Some(owner) = owner_of_clock(clock) else { return Ok(Decision::Pass) };
+        // `refuse_unknown_clock` has already failed a call whose owner is unknown.
         let Some(real_owner) = self.real_id(self.threads[thread].node, owner) else { return Ok(Decision::Pass) };
         let real_clock = clock_with_owner(clock, real_owner);
         Ok(Decision::pass_with_argument(0, i64::from(real_clock).cast_unsigned()))

@@ -65,12 +65,13 @@ impl Tracer {
         let process = &self.processes[self.threads[thread].process];
         let target_file = self.open_file(thread, target.fd)?.filter(OpenFile::is_writable);
         let source_file = process.descriptor(source.fd as i32)?;
+        // Without an open source and a writable file as its target, the call writes nothing to the disk.
         let (Some(source_file), Some(target_file)) = (source_file, target_file) else { return Ok(Decision::Pass) };
         let source_offset = source.read_offset(&process.memory)?;
         let target_offset = target.read_offset(&process.memory)?;
 
         match self.data_to_transfer(thread, call, source_file, source_offset)? {
-            // The state of the file and of the disk counts when the data arrives.
+            // The write is admitted only once the data arrives, because the file or the fault may change until then.
             SourceData::Pending(waiting) => {
                 Ok(Decision::Park { waiting, due: None, on_timeout: OnTimeout::Run, mask: None })
             }
@@ -94,8 +95,10 @@ impl Tracer {
         let kind = FileType::from_raw_mode(status.st_mode);
         // A file with the size 0 may still have contents, as those in `/proc` do.
         if kind == FileType::RegularFile && status.st_size > 0 {
+            // If the file's position is unknown, its whole size is an upper bound.
             let position = offset.unwrap_or_else(|| rustix::fs::tell(&source).unwrap_or(0));
-            return Ok(SourceData::Available(status.st_size.cast_unsigned().saturating_sub(position)));
+            let remaining = status.st_size.cast_unsigned().saturating_sub(position);
+            return Ok(SourceData::Available(remaining));
         }
         let is_splice_from_pipe = kind == FileType::Fifo && call.number == libc::SYS_splice;
         if is_splice_from_pipe {
@@ -109,13 +112,19 @@ impl Tracer {
     fn data_in_pipe(&mut self, thread: ThreadId, call: &Call, source: OwnedFd) -> io::Result<SourceData> {
         let [.., count, flags] = call.arguments;
         let buffered = ioctl_fionread(&source)?;
-        let is_blocking =
-            flags as u32 & libc::SPLICE_F_NONBLOCK == 0 && !fcntl_getfl(&source)?.contains(OFlags::NONBLOCK);
-        let wanted = vec![(source.into(), PollFlags::IN)];
-        if is_blocking && count > 0 && !self.is_ready(thread, &wanted)? {
-            return Ok(SourceData::Pending(Waiting::Descriptors(wanted, DescriptorKind::Other)));
+        let has_nonblocking_flag = flags as u32 & libc::SPLICE_F_NONBLOCK != 0;
+        let is_nonblocking = has_nonblocking_flag || fcntl_getfl(&source)?.contains(OFlags::NONBLOCK);
+        if is_nonblocking || count == 0 {
+            return Ok(SourceData::Available(buffered));
         }
-        Ok(SourceData::Available(buffered))
+
+        // An empty pipe is ready too once its writers have closed it, so `buffered` cannot decide.
+        let wanted = vec![(source.into(), PollFlags::IN)];
+        if self.is_ready(thread, &wanted)? {
+            Ok(SourceData::Available(buffered))
+        } else {
+            Ok(SourceData::Pending(Waiting::Descriptors(wanted, DescriptorKind::Other)))
+        }
     }
 
     /// Applies the disk fault to the write of a transfer. If only a part fits, the call runs with a lower count, and

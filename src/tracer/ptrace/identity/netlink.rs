@@ -32,12 +32,14 @@ impl Tracer {
     /// A query reaches the kernel, so that the socket becomes readable, but the kernel's reply is replaced.
     fn netlink_transfer(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
         let Thread { process, node, .. } = self.threads[thread];
+        // A node without a table of queries has never opened a netlink socket.
         let Some(unanswered) = &mut self.nodes[node].netlink else { return Ok(None) };
         let process = &self.processes[process];
         let [fd, ..] = call.arguments;
         let Some(socket) = process.descriptor(fd as i32)?.filter(is_route_socket) else { return Ok(None) };
 
-        if matches!(call.number, libc::SYS_write | libc::SYS_sendto | libc::SYS_sendmsg) {
+        let sends = matches!(call.number, libc::SYS_write | libc::SYS_sendto | libc::SYS_sendmsg);
+        if sends {
             record_query(call, &process.memory, &socket, unanswered).map(Some)
         } else {
             answer_query(call, &process.memory, &socket, unanswered, node)
