@@ -118,21 +118,23 @@ impl Tracer {
         descriptor: Rc<OwnedFd>,
         kind: DescriptorKind,
     ) -> io::Result<Decision> {
+        // The poll must see the data that the node has just sent to itself.
         self.exchange_at_once()?;
         let now = self.node_time(self.threads[thread].node);
-        let wanted = [(descriptor, PollFlags::IN)];
-        let [(descriptor, _)] = &wanted;
+        let wanted = (descriptor, PollFlags::IN);
         // A regular file never blocks, so it needs no poll.
-        let is_ready = kind == DescriptorKind::File || self.is_ready(thread, &wanted)?;
+        let is_ready = kind == DescriptorKind::File || self.is_ready(thread, std::slice::from_ref(&wanted))?;
+        let (descriptor, _) = &wanted;
         let blocking = if is_ready { Blocking::Never } else { blocking(call, descriptor, kind, now) };
 
+        // A real socket bypasses the simulated network, so its data gets the packet delay here.
         let may_receive = is_ready || blocking != Blocking::Never;
         if kind == DescriptorKind::Socket && may_receive {
             self.sample_receive_delay(thread);
         }
 
         let outcome = descriptors::call(is_ready, blocking, now);
-        Ok(self.decide_wait(thread, outcome, Waiting::Descriptors(wanted.into(), kind), FAIL_WITH_EAGAIN, None))
+        Ok(self.decide_wait(thread, outcome, Waiting::Descriptors(vec![wanted], kind), FAIL_WITH_EAGAIN, None))
     }
 
     /// Handles `accept` on a simulated socket. The kernel runs the call once a connection is waiting.

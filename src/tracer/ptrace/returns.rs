@@ -158,8 +158,9 @@ impl Tracer {
     }
 
     /// Returns the argument change that replaces the virtual PID or process group ID in a wait call with the real one.
+    /// Returns `None` if the ID names none of the node's processes, such as -1 for any child, or is a pidfd.
     fn translate_awaited_pid(&self, thread: ThreadId, call: &Call) -> Option<ArgumentChange> {
-        // `waitid` takes the type of the ID before the ID itself.
+        // `wait4` takes the ID first, and `waitid` takes it after its type.
         let id_index = match call.number {
             libc::SYS_waitid if call.arguments[0] == P_PIDFD => return None,
             libc::SYS_waitid => 1,
@@ -190,7 +191,8 @@ impl Tracer {
         Ok(())
     }
 
-    /// Handles the exit of a system call.
+    /// Carries out the action that was recorded for the exit of a system call, if any, and restores the argument that
+    /// the tracer has changed. The thread can always continue afterwards.
     pub(super) fn on_call_end(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let tid = self.threads[thread].tid;
         let Some((at_exit, original_argument)) = self.threads[thread].at_exit.take() else {

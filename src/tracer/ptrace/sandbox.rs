@@ -149,12 +149,14 @@ impl Sandbox {
         !self.has_namespaces() || !Path::new(&tmpdir).starts_with(TMP)
     }
 
-    /// Empties a node's `/dev/shm`. Returns whether it had any files.
+    /// Empties a node's `/dev/shm`, and returns whether it had any files. An entry that the tracer cannot list or
+    /// remove stays, and does not fail the run.
     pub(super) fn clear_memory(&self, node: usize) -> bool {
         let folder = self.for_tracer(&self.memory_of(node));
         let Ok(listing) = fs::read_dir(folder) else { return false };
         let entries: Vec<_> = listing.flatten().map(|entry| entry.path()).collect();
         for entry in &entries {
+            // `remove_file` fails if the entry is a folder.
             fs::remove_file(entry).or_else(|_| fs::remove_dir_all(entry)).ok();
         }
         !entries.is_empty()

@@ -142,6 +142,7 @@ impl Tracer {
     pub(super) fn kill_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { node, process, .. } = self.threads[thread];
         let Some(KillArguments { target, signal, info_address }) = self.kill_arguments(thread, call) else {
+            // The call has a pidfd that refers to none of the node's processes, so there is no ID to translate.
             return Ok(Decision::Pass);
         };
         let is_for_thread = matches!(call.number, libc::SYS_tkill | libc::SYS_tgkill | libc::SYS_rt_tgsigqueueinfo);
@@ -157,6 +158,7 @@ impl Tracer {
         } else {
             self.kill_process(process, target, signal, info)
         };
+        // The signal may interrupt a parked call, or make a `signalfd` readable.
         self.nodes[node].signaled = true;
         self.nodes[node].wake_reason.add(WakeReason::Activity);
 
@@ -255,29 +257,31 @@ impl Tracer {
         self.kill_thread(node, virtual_tid, signal, info).ok();
     }
 
-    /// Handles `pause`, `rt_sigsuspend` and `rt_sigtimedwait`.
+    /// Handles `pause` and `rt_sigsuspend`, which wait until a signal interrupts them.
     pub(super) fn await_signal(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        let memory = &self.processes[process].memory;
-        let [set_address, _, timeout_address, ..] = call.arguments;
         // A signal that ends the wait may be pending already.
         self.nodes[node].signaled = true;
 
-        let mask = match call.number {
-            libc::SYS_rt_sigtimedwait => {
-                let set = memory.read_u64(set_address)?;
-                return self.await_signal_in_set(thread, set, timeout_address);
-            }
-            // `pause` is like `rt_sigsuspend`, but keeps the thread's signal mask.
-            calls::SYS_pause => None,
-            _ => Some(memory.read_u64(set_address)?),
+        // `pause` keeps the thread's signal mask, and `rt_sigsuspend` replaces it during the wait.
+        let mask = if call.number == calls::SYS_pause {
+            None
+        } else {
+            let [mask_address, ..] = call.arguments;
+            Some(self.processes[process].memory.read_u64(mask_address)?)
         };
+        // The wait is a sleep without a deadline, which only a signal can end.
         Ok(Decision::Park { waiting: Waiting::Time, due: None, on_timeout: OnTimeout::Run, mask })
     }
 
-    /// Handles `rt_sigtimedwait`, which waits for one of the signals in `set`.
-    fn await_signal_in_set(&self, thread: ThreadId, set: u64, timeout_address: u64) -> io::Result<Decision> {
-        let node = self.threads[thread].node;
+    /// Handles `rt_sigtimedwait`, which waits for any signal in a set.
+    pub(super) fn await_signal_in_set(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        let Thread { process, node, .. } = self.threads[thread];
+        // A signal that ends the wait may be pending already.
+        self.nodes[node].signaled = true;
+
+        let [set_address, _, timeout_address, ..] = call.arguments;
+        let set = self.processes[process].memory.read_u64(set_address)?;
         let due = self.read_relative_time(thread, timeout_address)?;
         // With a timeout of zero, `rt_sigtimedwait` does not block in the kernel.
         if due == Some(self.node_time(node)) {

@@ -48,6 +48,7 @@ impl Tracer {
                 Ok(Activity::Stopped(status))
             }
             None => {
+                // `execve` may have given the thread the ID of its process, with `SIGSTOP` still pending.
                 self.threads[thread].has_stray_stop = true;
                 Ok(Activity::Gone)
             }

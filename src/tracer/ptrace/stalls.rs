@@ -169,7 +169,8 @@ impl Tracer {
     pub(super) fn wait_for(&mut self, thread: ThreadId) -> io::Result<Option<i32>> {
         let expects_stray_stop = self.threads[thread].has_stray_stop;
         let status = self.watch_until_stop(thread)?;
-        if !expects_stray_stop || status != Some(INTERRUPTED) {
+        let is_stray_stop = expects_stray_stop && status == Some(INTERRUPTED);
+        if !is_stray_stop {
             return Ok(status);
         }
 
@@ -185,9 +186,12 @@ impl Tracer {
         let mut watch = StallWatch::new();
         loop {
             let status = self.wait_for_stop_or_tick(thread, &mut watch)?;
-            let is_running = status.is_none() && matches!(self.threads[thread].state, ThreadState::Running);
-            if !is_running {
+            if status.is_some() {
                 return Ok(status);
+            }
+            // The events that were handled at the tick may have ended the thread's turn.
+            if !matches!(self.threads[thread].state, ThreadState::Running) {
+                return Ok(None);
             }
 
             // Without a sample, the thread has exited, which a later wait reports.
@@ -219,10 +223,10 @@ impl Tracer {
     /// other threads, and returns `None`.
     fn wait_for_stop_or_tick(&mut self, thread: ThreadId, watch: &mut StallWatch) -> io::Result<Option<i32>> {
         let tid = self.threads[thread].tid;
-        let mut has_ticked = false;
-        while !has_ticked {
+        loop {
             match self.ticks.wait(tid, WaitMode::Block)? {
-                Waited::Nothing => has_ticked = true,
+                // A tick has interrupted the wait.
+                Waited::Nothing => break,
                 Waited::Changed(_, status) => {
                     let was_only_for_log = self.absorb_stop(thread, status)?;
                     if !was_only_for_log {
@@ -230,7 +234,10 @@ impl Tracer {
                     }
                     watch.record_awake();
                     // The thread may stop so often that no tick interrupts a wait.
-                    has_ticked = self.ticks.take();
+                    let has_ticked = self.ticks.take();
+                    if has_ticked {
+                        break;
+                    }
                 }
                 // The thread no longer exists under its ID, so wait for an event of any thread.
                 Waited::NoChild => match self.handle_thread_events(WaitMode::Block, tid)? {
@@ -269,6 +276,7 @@ impl Tracer {
         let may_continue = watch.computed < patience;
         match self.examine(thread, may_continue)? {
             Activity::Stopped(status) => Ok(Some(status)),
+            // The watch goes on until a later wait reports what has become of the thread.
             Activity::Gone => {
                 watch.schedule_examination(patience);
                 Ok(None)

@@ -139,14 +139,17 @@ impl Switches {
         }
     }
 
-    /// Returns whether another thread of a node may be suspended. One CPU stays free, or no thread could overtake the
-    /// suspended ones.
+    /// Returns whether another thread of a node may be suspended.
     fn may_suspend(&self, node: usize, now: Time) -> bool {
-        let NodeSwitches { suspended, ends, .. } = &self.nodes[node];
+        let NodeSwitches { suspended: total_suspension, ends, .. } = &self.nodes[node];
+        // One CPU stays free, or no thread could overtake the suspended ones.
         let occupied_cpus = ends.iter().filter(|end| **end > now).count();
         let leaves_cpu_free = occupied_cpus + 1 < self.cpus as usize;
+        // Suspensions take only a share of the time, so that the node keeps up with its work.
         let time_budget = INITIAL_SUSPENSION + now.since(Time::ZERO) / SUSPENSION_ONE_IN;
-        leaves_cpu_free && *suspended < time_budget && self.spins < MAX_SPINS
+        // A thread may spin while it waits for a suspended one, and each spin is slow to recognize.
+        let can_afford_spin = self.spins < MAX_SPINS;
+        leaves_cpu_free && *total_suspension < time_budget && can_afford_spin
     }
 
     /// Records `address` as a candidate for later breakpoints, and charges a single step through it to the budgets of
@@ -291,7 +294,11 @@ impl Tracer {
         // If the caller wants the remaining time, an interrupted sleep would report more than it was asked to take.
         let [_, remaining_address, ..] = call.arguments;
         let is_plain_sleep = call.number == libc::SYS_nanosleep && remaining_address == 0;
-        if self.switches.cpus == 1 || !is_plain_sleep || self.threads(node) == Threads::Single {
+        if !is_plain_sleep {
+            return requested_end;
+        }
+        // The extension is meant for a monitor of other threads, such as Go's, which polls often with several CPUs.
+        if self.switches.cpus == 1 || self.threads(node) == Threads::Single {
             return requested_end;
         }
         let node_time = self.node_time(node);
@@ -415,6 +422,7 @@ impl Tracer {
         let Process { memory, breakpoints, .. } = &mut self.processes[process];
         let index = breakpoints.iter().position(|other| other.address == address)?;
         let breakpoint = breakpoints.swap_remove(index);
+        // Code that has overwritten the breakpoint meanwhile must stay.
         if memory.read(address).is_ok_and(|present| present == BREAKPOINT) {
             // The write fails only if the process has been killed.
             memory.write(address, &breakpoint.former).ok();

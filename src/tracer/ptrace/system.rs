@@ -355,9 +355,10 @@ pub(super) fn take_signal(signal: c_int) -> bool {
 }
 
 /// Keeps the programs that this process starts from inheriting its open files, other than stdin, stdout and stderr.
+/// This is only a precaution, so a file that cannot be listed or marked is skipped.
 pub fn withhold_descriptors() {
-    let entries = std::fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
-    let descriptors = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<c_int>().ok());
+    let Ok(entries) = std::fs::read_dir("/proc/self/fd") else { return };
+    let descriptors = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<c_int>().ok());
     for fd in descriptors.filter(|fd| *fd > libc::STDERR_FILENO) {
         // SAFETY: no pointers, and the descriptor stays open in this process.
         unsafe { libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC) };

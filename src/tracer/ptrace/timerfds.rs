@@ -31,6 +31,7 @@ impl Tracer {
     pub(super) fn timerfd_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let fd = call.arguments[0] as i32;
+        // If the file descriptor is closed or is not a timerfd, let the kernel report the error.
         let Some(descriptor) = self.processes[process].descriptor(fd)? else { return Ok(Decision::Pass) };
         let Some(clock) = self.timer_clock(process, fd) else { return Ok(Decision::Pass) };
 

@@ -96,6 +96,7 @@ impl Tracer {
             }
             // The other timers count CPU time. They always read as disarmed, because computation takes no virtual time.
             (libc::SYS_setitimer, [_, _, old_address, ..]) => self.write_disarmed_setting(process, old_address)?,
+            // The call is `getitimer`, for one of those timers.
             (_, [_, address, ..]) => self.write_disarmed_setting(process, address)?,
         }
         Ok(Decision::Return(0))

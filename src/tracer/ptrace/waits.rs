@@ -114,6 +114,7 @@ impl Tracer {
         mask_address: u64,
     ) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
+        // The poll must see the data that the node has just sent to itself.
         self.exchange_at_once()?;
         let blocking = due.map_or(Blocking::Forever, Blocking::Until);
         let is_ready = self.is_ready(thread, &wanted)?;
@@ -126,7 +127,10 @@ impl Tracer {
             // The mask may unblock a signal that is already pending.
             self.nodes[node].signaled = true;
         }
-        Ok(self.decide_wait(thread, outcome, Waiting::Descriptors(wanted, DescriptorKind::Other), on_timeout, mask))
+
+        // The file descriptors may be of different kinds. Only a read records a specific one.
+        let waiting = Waiting::Descriptors(wanted, DescriptorKind::Other);
+        Ok(self.decide_wait(thread, outcome, waiting, on_timeout, mask))
     }
 
     /// Converts the model's outcome for a call on file descriptors into a decision. A thread that polls in vain backs
@@ -193,12 +197,14 @@ impl Tracer {
         let mut ready = Vec::new();
         let mut has_continued = false;
         for thread in self.threads_of(node) {
-            has_continued |= self.continue_emulated_io(thread)?;
+            let has_progressed = self.continue_emulated_io(thread)?;
+            has_continued |= has_progressed;
             if self.has_become_ready(thread, wake_reason)? {
                 ready.push(thread);
             }
         }
 
+        // Waking a thread can consume an event, as a timerfd read does, so all threads are polled first.
         for thread in &ready {
             self.run_readable(*thread)?;
         }
@@ -235,8 +241,9 @@ impl Tracer {
     fn has_become_ready(&self, thread: ThreadId, wake_reason: WakeReason) -> io::Result<bool> {
         let ThreadState::Parked(parked) = &self.threads[thread].state else { return Ok(false) };
         let Waiting::Descriptors(wanted, kind) = &parked.waiting else { return Ok(false) };
-        let may_have_changed = wake_reason.affects(*kind) && self.last_polled != Some(thread);
-        Ok(may_have_changed && self.is_ready(thread, wanted)?)
+        // `last_polled` names a thread only for as long as the result of its latest poll holds.
+        let is_poll_outdated = self.last_polled != Some(thread);
+        if is_poll_outdated && wake_reason.affects(*kind) { self.is_ready(thread, wanted) } else { Ok(false) }
     }
 
     /// Handles `nanosleep` and `clock_nanosleep`.

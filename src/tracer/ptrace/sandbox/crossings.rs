@@ -56,6 +56,7 @@ impl StagedName {
         fs::rename(host, &self.on_host)?;
         let renamed = rename(&self.in_overlay, target, flags);
         if renamed.is_err() {
+            // The program must get the first error, even if this rename fails too.
             fs::rename(&self.on_host, host).ok();
         }
         renamed
@@ -215,12 +216,16 @@ impl Sandbox {
     fn is_crossing(&self, from: Place<'_>, to: Place<'_>) -> bool {
         match (from, to) {
             (Place::Private(_), Place::Private(_)) => false,
+            // Programs reach an exposed path through a separate mount of the host's `/tmp`.
             (Place::Host(from), Place::Host(to)) => self.is_exposed(from) != self.is_exposed(to),
-            // The kernel refuses to leave a node's `/dev/shm`, as it does on the host.
             (Place::Private(private), Place::Host(_)) | (Place::Host(_), Place::Private(private)) => {
-                let is_in_dev_shm = self.has_namespaces() && private.starts_with(MEMORY);
+                // The kernel refuses to leave a node's `/dev/shm`, as it does on the host.
+                if self.has_namespaces() && private.starts_with(MEMORY) {
+                    return false;
+                }
+                // A file crosses by way of the tracer's folder, so that folder and those above it cannot cross.
                 let contains_tracer_files = Path::new(SYSTEM).starts_with(private);
-                !is_in_dev_shm && !contains_tracer_files
+                !contains_tracer_files
             }
         }
     }
@@ -275,10 +280,12 @@ impl Sandbox {
         let staged = self.stage(host)?;
         fs::hard_link(host, &staged.on_host)?;
         let status = fs::symlink_metadata(host)?;
+        // A later change through the private name has to be reported as a change to the host's file.
         self.host_files.linked.insert(identity(&status), host.to_owned());
 
         let renamed = rename(&staged.in_overlay, &self.for_tracer(private), RenameFlags::NOREPLACE);
         if renamed.is_err() {
+            // The program must get the error of the rename, even if the cleanup fails too.
             fs::remove_file(&staged.in_overlay).ok();
         }
         renamed
@@ -322,6 +329,7 @@ impl Sandbox {
         let source = self.for_tracer(private);
         fs::rename(&source, &staged.in_overlay)?;
         if let Err(error) = rename(&staged.on_host, host, flags) {
+            // The program must get the first error, even if this rename fails too.
             fs::rename(&staged.in_overlay, &source).ok();
             return Err(error);
         }
@@ -336,6 +344,7 @@ impl Sandbox {
         let copied = self.host_files.copy_tree(&original, &staged.on_host, host);
         let renamed = copied.and_then(|()| rename(&staged.in_overlay, target, flags));
         if renamed.is_err() {
+            // If this fails too, the file stays borrowed, and is put back when the run ends.
             fs::rename(&original, host).ok();
         }
         renamed

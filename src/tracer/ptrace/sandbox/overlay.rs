@@ -62,10 +62,18 @@ impl Sandbox {
     /// Returns the path to pass to the kernel so that a call that starts in `folder` arrives at the `resolved` path.
     /// Returns `None` if the program's own path is right, because the call neither enters nor leaves the exposed files.
     pub(in crate::ptrace) fn detour(&self, folder: &Path, resolved: &Path) -> Option<PathBuf> {
-        match (folder.starts_with(host_tmp()), self.is_exposed(resolved)) {
-            (false, true) => Some(host_tmp().join(resolved.strip_prefix(TMP).ok()?)),
-            (true, false) => Some(resolved.to_owned()),
-            (false, false) | (true, true) => None,
+        let starts_exposed = folder.starts_with(host_tmp());
+        let ends_exposed = self.is_exposed(resolved);
+        if starts_exposed == ends_exposed {
+            return None;
+        }
+
+        if ends_exposed {
+            let below_tmp = resolved.strip_prefix(TMP).ok()?;
+            Some(host_tmp().join(below_tmp))
+        } else {
+            // The absolute path leads out of the mount of the host's `/tmp`.
+            Some(resolved.to_owned())
         }
     }
 
@@ -166,9 +174,14 @@ impl Sandbox {
     /// Replaces a folder that the host has too with a copy that the overlay can rename. A folder that cannot be
     /// emptied is exposed instead, unless that would hide changes of the run.
     fn make_movable(&mut self, private: &Path) -> io::Result<()> {
+        // The path may be a link, or the run may have removed or replaced the folder.
         let is_folder = fs::symlink_metadata(self.for_tracer(private)).is_ok_and(|status| status.is_dir());
+        if !is_folder {
+            return Ok(());
+        }
+        // The copy is made in the tracer's folder, which cannot be moved into itself.
         let contains_tracer_files = Path::new(SYSTEM).starts_with(private);
-        if !is_folder || contains_tracer_files {
+        if contains_tracer_files {
             return Ok(());
         }
 

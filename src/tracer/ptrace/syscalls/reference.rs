@@ -9,6 +9,7 @@ use super::table::TABLE;
 /// The line after which the page is generated.
 const MARK: &str = "<!-- The rest of this page is generated from src/tracer/ptrace/syscalls/table.rs. -->\n";
 
+/// Formats a system call as a line of a Markdown table.
 fn row(Syscall { signature, trap, support, remark, .. }: &Syscall) -> String {
     let [x86_64, aarch64] = [signature.x86_64, signature.aarch64]
         .map(|number| if number == NONE { "none".to_owned() } else { number.to_string() });
@@ -31,10 +32,13 @@ fn row(Syscall { signature, trap, support, remark, .. }: &Syscall) -> String {
 fn the_reference_page_is_current() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/system-calls.md");
     let page = std::fs::read_to_string(&path).expect("the page exists");
-    let mut expected = format!("{}{MARK}", page.split_once(MARK).expect("the page has the mark").0);
+    let (introduction, _) = page.split_once(MARK).expect("the page has the mark");
+
+    let mut expected = format!("{introduction}{MARK}");
     for (heading, calls) in TABLE {
-        let head = "| Call | x86-64 | ARM64 | Support | Trapped | Remark |\n|---|--:|--:|---|---|---|";
-        write!(expected, "\n## {heading}\n\n{head}\n").expect("a string can grow");
+        write!(expected, "\n## {heading}\n\n").expect("a string can grow");
+        expected.push_str("| Call | x86-64 | ARM64 | Support | Trapped | Remark |\n");
+        expected.push_str("|---|--:|--:|---|---|---|\n");
         expected.extend(calls.iter().map(row));
     }
     test_support::golden::assert_file(&path, &expected);

@@ -296,7 +296,7 @@ pub(super) static TABLE: &[(&str, &[Syscall])] = &[
         call("pidfd_send_signal", 424, 424, &[Fd, Signal, Hex, Hex]).handled(Tracer::kill_call),
         call("pause", 34, NONE, &[]).handled(Tracer::await_signal),
         call("rt_sigsuspend", 130, 133, &[Hex, Long]).handled(Tracer::await_signal),
-        call("rt_sigtimedwait", 128, 137, &[Hex, Hex, Time, Long]).handled(Tracer::await_signal),
+        call("rt_sigtimedwait", 128, 137, &[Hex, Hex, Time, Long]).handled(Tracer::await_signal_in_set),
         call("signalfd", 282, NONE, &[Fd, Hex, Long]).handled(Tracer::on_signalfd),
         call("signalfd4", 289, 74, &[Fd, Hex, Long, Hex]).handled(Tracer::on_signalfd),
         call("rt_sigaction", 13, 134, &[Signal, Hex, Hex, Long]).harmless(),

@@ -206,6 +206,7 @@ fn receive_handles(child: &UnixDatagram) -> io::Result<Vec<OwnedFd>> {
     recvmsg(child, &mut [IoSliceMut::new(&mut [0])], &mut control, flags)?;
     match control.drain().next() {
         Some(RecvAncillaryMessage::ScmRights(handles)) => Ok(handles.collect()),
+        // The kernel drops the handles if this process has no free file descriptor. The caller checks their number.
         _ => Ok(Vec::new()),
     }
 }
