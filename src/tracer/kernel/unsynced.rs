@@ -229,7 +229,7 @@ impl Unsynced {
         // The writes of a queue reach the disk in order, so the failure cuts each queue off at one point. With a queue
         // per page, the surviving writes are rarely a prefix of all writes. A single queue covers that case.
         let has_single_queue = rng.random_ratio(1, SINGLE_QUEUE_ONE_IN) || self.is_one_append();
-        // A single queue has only one interrupted write, which is the only chance of a torn one.
+        // A single queue has at most one interrupted write, which is the only chance of a torn one.
         let always_tears = has_single_queue;
 
         let mut length = self.durable_length;

@@ -219,6 +219,7 @@ impl Tracer {
     }
 
     /// Describes `file`, a duplicate of a thread's `fd`. Returns `None` unless it is a regular file or a folder.
+    /// A descriptor with `O_PATH` does not count.
     pub(super) fn examine_file(&self, thread: ThreadId, fd: u64, file: File) -> io::Result<Option<OpenFile>> {
         let status = file.metadata()?;
         let flags = fcntl_getfl(&file)?;

@@ -113,8 +113,8 @@ impl Tracer {
     /// Corrects the result of a call, finishes its work on files, and starts its delay. Returns `None` if the thread
     /// has to wait.
     fn on_call_exit(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
-        let Some(resume) = self.on_call_end(thread)? else { return Ok(None) };
-        let Some(resume) = self.finish_file_call(thread, resume)? else { return Ok(None) };
+        self.on_call_end(thread)?;
+        let Some(resume) = self.finish_file_call(thread, Resume::Continue)? else { return Ok(None) };
         Ok(self.hold_for_delay(thread, resume))
     }
 
@@ -367,7 +367,7 @@ impl Tracer {
             return Ok(());
         }
 
-        // The kernel has released the caller, which now stops at the exit of its call unless it is gone.
+        // The kernel has released the caller, which now stops at `PTRACE_EVENT_VFORK_DONE` unless it is gone.
         let Some(status) = await_status(self.threads[caller].tid)? else { return Ok(()) };
         let resume = self.on_stop(caller, status)?;
         if let Some(resume) = resume {

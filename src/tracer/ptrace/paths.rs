@@ -270,13 +270,14 @@ impl Tracer {
     /// Returns the substitute for a path that is simulated or redirected. An empty path has none, because it stands for
     /// a file that is already open.
     fn replace_path(&mut self, path_call: &PathCall<'_>, given: &Given, normalized: &Path) -> Option<Replacement> {
-        let PathCall { thread, effect, .. } = *path_call;
-        let simulated = if given.is_empty() { None } else { self.replace_system_path(thread, normalized, effect) };
-        if simulated.is_some() {
-            return simulated;
+        if given.is_empty() {
+            return None;
         }
-        let real = self.redirect(self.threads[thread].node, &given.path, normalized)?;
-        if given.is_empty() { None } else { Some(Replacement::Path(real)) }
+        let PathCall { thread, effect, .. } = *path_call;
+        if let Some(simulated) = self.replace_system_path(thread, normalized, effect) {
+            return Some(simulated);
+        }
+        self.redirect(self.threads[thread].node, &given.path, normalized).map(Replacement::Path)
     }
 
     /// Writes the contents of a simulated file to a temporary one, and returns the path by which the program opens it.

@@ -192,11 +192,11 @@ impl Tracer {
     }
 
     /// Carries out the action that was recorded for the exit of a system call, if any, and restores the argument that
-    /// the tracer has changed. The thread can always continue afterwards.
-    pub(super) fn on_call_end(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
+    /// the tracer has changed.
+    pub(super) fn on_call_end(&mut self, thread: ThreadId) -> io::Result<()> {
         let tid = self.threads[thread].tid;
         let Some((at_exit, original_argument)) = self.threads[thread].at_exit.take() else {
-            return Ok(Some(Resume::Continue));
+            return Ok(());
         };
         let call = Call::read(tid)?;
         let ending = self.run_exit_action(thread, &call, at_exit)?;
@@ -206,7 +206,7 @@ impl Tracer {
                 call.finish(tid, result, original_argument)?;
             }
         }
-        Ok(Some(Resume::Continue))
+        Ok(())
     }
 
     /// Carries out `at_exit`, if it applies to the call's result.
