@@ -85,7 +85,7 @@ impl Shrunk {
     /// Returns the result of a finished search that began with `operations_before` operations.
     fn from_search(search: Search<'_>, operations_before: usize, latency_threshold: Option<LatencyThreshold>) -> Self {
         let is_halved = search.operations() <= operations_before / 2;
-        let is_reduced = is_halved || search.operations() <= edits::SMALL;
+        let is_reduced = is_halved || search.operations() <= edits::SMALL_PLAN_OPERATIONS;
         let Search { best, alternatives, trials, .. } = search;
         Self {
             minimal: best,
@@ -315,7 +315,7 @@ impl VariantTester<'_> {
 /// Returns whether the test is a plan so small that the report quotes its run. That run must be the one that the
 /// printed command gives, so it takes no shortcuts.
 fn is_quoted_in_report(config: &TestConfig) -> bool {
-    config.scenario.plan().is_some() && config.scenario.operations() <= edits::SMALL
+    config.scenario.plan().is_some() && config.scenario.operations() <= edits::SMALL_PLAN_OPERATIONS
 }
 
 /// Returns whether a variant is known to be valid. One that skipped the checks after its history might fail them.

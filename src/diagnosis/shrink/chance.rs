@@ -6,7 +6,7 @@ use gossip_gloomers_simulator::network::{DeliveryMode, Link, MessageFault};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
 
-use super::edits::{OperationFacts, SMALL, changed, operations, with_steps, without_faults};
+use super::edits::{OperationFacts, SMALL_PLAN_OPERATIONS, changed, operations, with_steps, without_faults};
 use super::{hosts, times};
 
 /// The maximum number of suspensions that are tried as steps.
@@ -16,10 +16,10 @@ const MAX_SWITCHES: usize = 48;
 const SWITCH_WINDOW: Duration = Duration::from_secs(1);
 
 /// The maximum number of operations in a test for which suspensions are tried one by one.
-const MAX_OPERATIONS_FOR_SINGLE_SWITCHES: usize = 2 * SMALL;
+const MAX_OPERATIONS_FOR_SINGLE_SWITCHES: usize = 2 * SMALL_PLAN_OPERATIONS;
 
 /// The maximum number of suspensions that are tried one by one.
-const MAX_SINGLE_SWITCHES: usize = SMALL;
+const MAX_SINGLE_SWITCHES: usize = 12;
 
 /// The time between racing operations once a delay decides their order. It is well below the usual timeouts.
 const SPACING: Duration = Duration::from_millis(10);
@@ -43,7 +43,7 @@ pub(super) fn with_one_processor(test: &TestConfig) -> TestConfig {
 pub(super) fn with_less_jitter(test: &TestConfig, facts: &[OperationFacts]) -> Vec<TestConfig> {
     let operation_count = facts.len();
     let mut timings = vec![test.clone(), times::with_overlaps_aligned(test, facts)];
-    if operation_count <= SMALL {
+    if operation_count <= SMALL_PLAN_OPERATIONS {
         let all_at_once = times::all_at_once(test);
         let last_two_at_once = times::at_one_instant(test, operation_count.saturating_sub(2));
         timings.extend([

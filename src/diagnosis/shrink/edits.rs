@@ -8,10 +8,10 @@ use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{PlanSettings, Scenario, ScenarioAction, ScenarioStep};
 
 /// A plan with at most this many operations is small. Only then are its requests edited one by one.
-pub(super) const SMALL: usize = 12;
+pub(super) const SMALL_PLAN_OPERATIONS: usize = 12;
 
 /// A plan with at most this many operations is tiny. Its variants are never tried with several seeds.
-pub(super) const TINY: usize = 4;
+pub(super) const TINY_PLAN_OPERATIONS: usize = 4;
 
 /// The outcome of an operation or a turn.
 #[derive(Debug, Clone, Copy, Default)]

@@ -5,7 +5,9 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::ScenarioStep;
 
-use super::edits::{Class, SMALL, operations, retain, with_steps, without_fault_free_period, without_faults};
+use super::edits::{
+    Class, SMALL_PLAN_OPERATIONS, operations, retain, with_steps, without_fault_free_period, without_faults,
+};
 use super::order::Complexity;
 use super::reproduction::Reproduction;
 use super::times::with_time_for_gossip;
@@ -18,7 +20,7 @@ const SPACING: Duration = Duration::from_millis(200);
 pub const MAX_GUESSES: usize = 16;
 
 /// The numbers of leading operations that are tried without any fault.
-const PREFIX_LENGTHS: [usize; 5] = [1, 2, 3, 5, SMALL];
+const PREFIX_LENGTHS: [usize; 5] = [1, 2, 3, 5, SMALL_PLAN_OPERATIONS];
 
 /// Returns the guesses, simplest first.
 pub(super) fn smaller_tests(run: &Reproduction) -> Vec<TestConfig> {
@@ -37,7 +39,8 @@ pub(super) fn smaller_tests(run: &Reproduction) -> Vec<TestConfig> {
 /// with one fault or none, and the first operations of the test.
 fn small_plans(run: &Reproduction) -> Vec<TestConfig> {
     let operations: Vec<_> = operations(&run.plan).collect();
-    let cited: Vec<_> = (0..operations.len()).filter(|index| run.operations[*index].is_cited).take(SMALL).collect();
+    let cited: Vec<_> =
+        (0..operations.len()).filter(|index| run.operations[*index].is_cited).take(SMALL_PLAN_OPERATIONS).collect();
     let only_cited = retain(&run.listed, Class::Operation, |index| cited.contains(&index));
     let mut plans = vec![with_time_for_gossip(&only_cited)];
 

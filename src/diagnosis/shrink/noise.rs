@@ -6,7 +6,7 @@ use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::network::{DeliveryMode, Latency, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
 
-use super::edits::{Class, SMALL, retain};
+use super::edits::{Class, SMALL_PLAN_OPERATIONS, retain};
 use super::hosts::scaled_concurrency;
 use super::passes::CUTS;
 use super::reproduction::Reproduction;
@@ -89,7 +89,7 @@ fn with_new_seeds(forms: &[TestConfig]) -> impl Iterator<Item = TestConfig> {
 impl Search<'_> {
     /// Returns whether the best plan is still long, and has faults.
     pub(super) fn may_be_noisy(&self) -> bool {
-        self.operations() > SMALL && Class::Fault.count(&self.best.plan) > 0 && !self.rules.is_flood
+        self.operations() > SMALL_PLAN_OPERATIONS && Class::Fault.count(&self.best.plan) > 0 && !self.rules.is_flood
     }
 
     /// Looks for the failure in quiet tests, sweeps the plans, and keeps the smallest. From here on, the search has
@@ -115,7 +115,7 @@ impl Search<'_> {
                 break;
             }
             self.sweep_into(smallest)?;
-            if smallest.operations.len() <= SMALL {
+            if smallest.operations.len() <= SMALL_PLAN_OPERATIONS {
                 return Ok(());
             }
         }

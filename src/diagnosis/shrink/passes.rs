@@ -12,8 +12,8 @@ use gossip_gloomers_simulator::network::{DeliveryMode, Latency, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::edits::{
-    Class, SMALL, TINY, changed, has_random_switches, normalized, operations, prefix, retain,
-    without_fault_free_period, without_faults,
+    Class, SMALL_PLAN_OPERATIONS, TINY_PLAN_OPERATIONS, changed, has_random_switches, normalized, operations, prefix,
+    retain, without_fault_free_period, without_faults,
 };
 use super::reproduction::Reproduction;
 use super::search::{Search, Searched};
@@ -114,7 +114,7 @@ fn remove_from_printed_plan(search: &mut Search<'_>, class: Class) -> Searched<b
 }
 
 fn is_small(search: &Search<'_>) -> bool {
-    search.operations() <= SMALL
+    search.operations() <= SMALL_PLAN_OPERATIONS
 }
 
 fn may_lose_jitter(search: &Search<'_>) -> bool {
@@ -188,7 +188,7 @@ fn keep_start_of_flood(search: &mut Search<'_>) -> Searched<bool> {
     let Reproduction { plan, operations, .. } = &search.best;
     let Some(cited) = operations.iter().position(|facts| facts.is_cited) else { return Ok(false) };
     let alike = requests::with_type_of(&without_faults(plan), cited);
-    let few = retain(&alike, Class::Operation, |index| index < SMALL);
+    let few = retain(&alike, Class::Operation, |index| index < SMALL_PLAN_OPERATIONS);
     let [shortest, ..] = times::with_less_idle_time(&few);
     search.attempt([shortest])
 }
@@ -224,7 +224,7 @@ fn uncited_indices(run: &Reproduction) -> Vec<usize> {
 fn cut_end(search: &mut Search<'_>) -> Searched<bool> {
     let plan = search.best.plan.clone();
     let total = Class::Operation.count(&plan);
-    if total <= TINY {
+    if total <= TINY_PLAN_OPERATIONS {
         return Ok(false);
     }
 
@@ -247,11 +247,11 @@ fn simplify_options(search: &mut Search<'_>) -> Searched<bool> {
         shorten_time_limit,
     ];
 
-    let mut has_gained = false;
+    let mut has_shrunk = false;
     for edit in edits {
-        has_gained |= search.attempt([changed(&search.best.plan, edit)])?;
+        has_shrunk |= search.attempt([changed(&search.best.plan, edit)])?;
     }
-    Ok(has_gained)
+    Ok(has_shrunk)
 }
 
 /// Ends a test soon after its last step, because the turn of a client program may be blocked until the time limit.
@@ -284,11 +284,11 @@ fn remove_latency(search: &mut Search<'_>) -> Searched<bool> {
 /// Sends all operations to one node, and then removes those that have become needless. A bug may need a node to fill a
 /// batch or a log, which takes fewer operations if one node receives them all.
 fn send_to_one_node(search: &mut Search<'_>) -> Searched<bool> {
-    let has_gained = search.attempt(hosts::with_one_recipient(&search.best.plan))?;
-    if has_gained {
+    let has_shrunk = search.attempt(hosts::with_one_recipient(&search.best.plan))?;
+    if has_shrunk {
         search.minimize(Class::Operation)?;
     }
-    Ok(has_gained)
+    Ok(has_shrunk)
 }
 
 fn remove_parts(search: &mut Search<'_>) -> Searched<bool> {

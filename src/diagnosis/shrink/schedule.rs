@@ -3,7 +3,7 @@
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::chance::with_one_processor;
-use super::edits::{Class, SMALL, TINY, changed, prefix, retain, without_faults};
+use super::edits::{Class, SMALL_PLAN_OPERATIONS, TINY_PLAN_OPERATIONS, changed, prefix, retain, without_faults};
 use super::idle::{with_optional_steps, without_idle_steps};
 use super::latency::LatencyThreshold;
 use super::passes::{FINISH, NEEDED_FAULTS, ROUND, ShrinkPass};
@@ -18,7 +18,7 @@ const COARSE_PARTS: usize = 4;
 /// The number of parts that splits any list into single steps.
 const FINEST_PARTS: usize = usize::MAX;
 
-/// The number of seeds that each variant gets if the plan depends on chance and is not [`TINY`].
+/// The number of seeds that each variant gets if the plan depends on chance and exceeds [`TINY_PLAN_OPERATIONS`].
 const SEEDS: u64 = 4;
 
 /// The number of operations that are tried first if the nodes declined all those of one type. It usually includes the
@@ -71,8 +71,8 @@ impl Search<'_> {
     /// Removes faults and choices until the plan needs all that remain. One removal may make another possible.
     fn remove_needless_faults(&mut self) -> Searched {
         loop {
-            let has_gained = self.run_passes(NEEDED_FAULTS)?;
-            if !has_gained {
+            let has_shrunk = self.run_passes(NEEDED_FAULTS)?;
+            if !has_shrunk {
                 return Ok(());
             }
         }
@@ -129,11 +129,11 @@ impl Search<'_> {
                 }
             }
 
-            let has_gained = round?;
-            if !has_gained && self.max_parts == FINEST_PARTS {
+            let has_shrunk = round?;
+            if !has_shrunk && self.max_parts == FINEST_PARTS {
                 break;
             }
-            self.prepare_next_round(has_gained);
+            self.prepare_next_round(has_shrunk);
         }
 
         // Any extra seeds from adapting to chance apply only to the rounds.
@@ -151,22 +151,22 @@ impl Search<'_> {
             return Ok(ChanceCheck::Adapted);
         }
 
-        let Ok(has_gained) = *round else { return Err(SearchAborted) };
-        if self.resists_shrinking(has_gained) { self.adapt_if_seed_matters() } else { Ok(ChanceCheck::Pending) }
+        let Ok(has_shrunk) = *round else { return Err(SearchAborted) };
+        if self.resists_shrinking(has_shrunk) { self.adapt_if_seed_matters() } else { Ok(ChanceCheck::Pending) }
     }
 
     /// Returns whether the plan is larger than expected: small after any round, and tiny once a round gains nothing.
-    const fn resists_shrinking(&self, has_gained: bool) -> bool {
-        self.operations() > if has_gained { SMALL } else { TINY }
+    const fn resists_shrinking(&self, has_shrunk: bool) -> bool {
+        self.operations() > if has_shrunk { SMALL_PLAN_OPERATIONS } else { TINY_PLAN_OPERATIONS }
     }
 
-    /// Updates `seeds` and `max_parts` for the next round. `has_gained` says whether the last round shrank the plan.
-    const fn prepare_next_round(&mut self, has_gained: bool) {
-        if self.operations() <= TINY {
+    /// Updates `seeds` and `max_parts` for the next round. `has_shrunk` says whether the last round shrank the plan.
+    const fn prepare_next_round(&mut self, has_shrunk: bool) {
+        if self.operations() <= TINY_PLAN_OPERATIONS {
             self.seeds = 1;
         }
         // Removing single steps costs many runs, so wait until the plan is small or removing large chunks fails.
-        if !has_gained || self.operations() <= SMALL {
+        if !has_shrunk || self.operations() <= SMALL_PLAN_OPERATIONS {
             self.max_parts = FINEST_PARTS;
         }
     }
