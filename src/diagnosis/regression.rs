@@ -6,7 +6,7 @@
 mod candidates;
 mod sampling;
 
-use gossip_gloomers_simulator::judge::{EndsRun, Failure, FailureKind};
+use gossip_gloomers_simulator::judge::{EndsRun, Failure, FailureKind, KnownKinds, RunVerdict};
 use gossip_gloomers_simulator::regression::RegressionTest;
 use gossip_gloomers_simulator::runner::TestConfig;
 
@@ -173,7 +173,62 @@ fn is_hit(target: &RegressionTarget, config: &TestConfig, JudgedRun { outcome, j
         return false;
     }
 
+    // `gloomers regress` may leave a run undecided despite its failure, for example if the nodes refused every write.
+    let verdict = RunVerdict::of(config, &outcome, &judgement, &target.needs, &KnownKinds::default());
+    if verdict.failure().is_none() {
+        return false;
+    }
+
     let Some(goal) = &target.goal else { return true };
     let explanation = goal.explain(&FinishedTest::new(config, outcome), &judgement);
     explanation.is_none_or(|it| !goal.hints_at_other_bug(&it))
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_gloomers_checker::check::Availability;
+    use gossip_gloomers_simulator::judge::Need;
+    use gossip_gloomers_simulator::scenario::Scenario;
+    use gossip_gloomers_simulator::workload::WorkloadKind;
+
+    use super::*;
+
+    /// Without its only peer, n0 has no majority and refuses the write.
+    const REFUSED_WRITE: &str = r#"
+        version = 2
+        [plan]
+        [[step]]
+        at = "0s"
+        do = "kill n1"
+        [[step]]
+        at = "5s"
+        do = 'invoke n0 {"type":"write","key":0,"value":1}'
+        [[step]]
+        at = "10s"
+        do = "start"
+    "#;
+
+    #[test]
+    fn a_trial_that_regress_would_leave_undecided_does_not_count_as_failed() {
+        let nodes = TestConfig::numbered_nodes(2);
+        let scenario = Scenario::parse(REFUSED_WRITE, &nodes).expect("a valid plan").scenario;
+        let config = TestConfig {
+            workload: WorkloadKind::LinKv,
+            virtual_time: true,
+            concurrency: 4,
+            availability: Some(Availability::Total),
+            nodes,
+            scenario,
+            ..TestConfig::default()
+        };
+        let run = || run_and_judge(&config, None, &|_, _| false, &|| false).expect("nothing cancels the run");
+
+        let JudgedRun { outcome, judgement } = run();
+        let test = FinishedTest::new(&config, outcome);
+        let mut target = RegressionTarget::from_run(&test, &judgement, None).expect("the run fails");
+        assert!(is_hit(&target, &config, run()));
+
+        target.needs.push(Need::Write);
+        assert!(!is_hit(&target, &config, run()));
+    }
 }
