@@ -40,6 +40,7 @@ mod interfaces;
 mod logging;
 mod mappings;
 mod memory;
+mod memory_map;
 mod messages;
 mod missing_files;
 mod mount_table;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::Path;
 use std::rc::Rc;
 
 use object::LittleEndian;
@@ -123,7 +124,7 @@ impl<T> FileCache<T> {
     }
 
     /// Returns the value for a file, computing it on first use. Returns `None` if the file cannot be opened.
-    pub(super) fn get_or_compute(&mut self, path: &str, derive: fn(&File) -> T) -> Option<Rc<T>> {
+    pub(super) fn get_or_compute(&mut self, path: impl AsRef<Path>, derive: fn(&File) -> T) -> Option<Rc<T>> {
         let file = File::open(path).ok()?;
         let status = file.metadata().ok()?;
         let key = (status.dev(), status.ino());

@@ -3,8 +3,7 @@
 use std::io;
 
 use super::Tracer;
-use super::mappings::SharedRegion;
-use super::proc_text::read_proc_text;
+use super::memory_map::MemoryMap;
 use super::process::{Decision, OnTimeout, Process, ProcessId, Resume, Thread, ThreadId, Waiting};
 use super::registers::Call;
 use super::system;
@@ -35,9 +34,8 @@ impl Memory for ProcessMemory<'_> {
     fn word(&self, address: u64) -> FutexKey {
         let Process { node, pid, .. } = *self.process;
         // Without readable maps, as after the process has ended, the futex counts as private.
-        let maps = read_proc_text(format!("/proc/{pid}/maps")).unwrap_or_default();
-        let mut regions = maps.lines().filter_map(|line| SharedRegion::parse(line.as_bytes()));
-        let Some(region) = regions.find(|region| region.addresses.contains(&address)) else {
+        let map = MemoryMap::read(pid);
+        let Some(region) = map.regions().find(|region| region.is_shared && region.addresses.contains(&address)) else {
             return FutexKey::Private(self.id, address);
         };
         FutexKey::Shared { node, device: region.device, file: region.inode, offset: region.offset_in_file(address) }

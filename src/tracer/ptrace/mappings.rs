@@ -1,66 +1,20 @@
 //! Finds the files that programs can change through shared memory mappings. Such a change makes no system call, so a
 //! power failure finds it by comparison, and a disk fault cannot affect it.
 
-use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use super::Tracer;
 use super::contents::FileId;
 use super::disk::{Scope, SyncTarget};
 use super::disks::OpenFile;
+use super::memory_map::{MemoryMap, Region};
 use super::process::{Decision, ProcessId, ProcessState, Thread, ThreadId};
 use super::registers::Call;
 use crate::DiskFault;
 use crate::kernel::unsynced::overlap;
-
-/// A line of `/proc/PID/maps` that describes a shared mapping.
-pub(super) struct SharedRegion<'a> {
-    pub(super) addresses: Range<u64>,
-    is_writable: bool,
-    /// The offset in the file of the first address.
-    file_offset: u64,
-    /// The major number in the high half, and the minor number in the low half.
-    pub(super) device: u64,
-    pub(super) inode: u64,
-    path: &'a OsStr,
-}
-
-impl<'a> SharedRegion<'a> {
-    /// Parses `start-end access offset major:minor inode path`. Returns `None` unless the mapping is shared.
-    pub(super) fn parse(line: &'a [u8]) -> Option<Self> {
-        const FIELDS: usize = 6;
-        // Only the path may contain spaces or invalid UTF-8.
-        let mut fields = line.splitn(FIELDS, |byte| *byte == b' ');
-        let mut next_text = || str::from_utf8(fields.next()?).ok();
-        let (start, end) = next_text()?.split_once('-')?;
-        let access = next_text()?;
-        if !access.ends_with('s') {
-            return None;
-        }
-
-        let file_offset = next_text()?;
-        let device = next_text()?;
-        let inode = next_text()?;
-        let path = fields.next()?;
-        Some(Self {
-            addresses: parse_hex(start)?..parse_hex(end)?,
-            is_writable: access.contains('w'),
-            file_offset: parse_hex(file_offset)?,
-            device: parse_device(device)?,
-            inode: inode.parse().ok()?,
-            path: OsStr::from_bytes(path.trim_ascii_start()),
-        })
-    }
-
-    /// Returns the offset in the file of an address, which must not lie before the region.
-    pub(super) const fn offset_in_file(&self, address: u64) -> u64 {
-        self.file_offset.saturating_add(address - self.addresses.start)
-    }
-}
 
 /// A part of a shared mapping.
 #[derive(Debug, PartialEq, Eq)]
@@ -73,24 +27,15 @@ struct Mapping {
 }
 
 impl Mapping {
-    /// Parses a line of `/proc/PID/maps`. Returns `None` unless the mapping is shared and overlaps `addresses`.
-    fn parse(line: &[u8], addresses: &Range<u64>) -> Option<Self> {
-        let region = SharedRegion::parse(line)?;
+    /// Returns the part of a region that lies in `addresses`. Returns `None` for a private region.
+    fn within(region: &Region<'_>, addresses: &Range<u64>) -> Option<Self> {
+        if !region.is_shared {
+            return None;
+        }
         let part = overlap(&region.addresses, addresses)?;
         let range = region.offset_in_file(part.start)..region.offset_in_file(part.end);
         Some(Self { range, is_writable: region.is_writable, inode: region.inode, path: region.path.into() })
     }
-}
-
-/// Parses `major:minor` into one number that identifies the device.
-fn parse_device(text: &str) -> Option<u64> {
-    let (major, minor) = text.split_once(':')?;
-    Some((parse_hex(major)? << u32::BITS) | parse_hex(minor)?)
-}
-
-/// Parses a hexadecimal field of `/proc/PID/maps`.
-fn parse_hex(text: &str) -> Option<u64> {
-    u64::from_str_radix(text, 16).ok()
 }
 
 /// Returns the addresses of the pages that a call with this address and length concerns.
@@ -102,9 +47,8 @@ fn pages_at(address: u64, length: u64) -> Range<u64> {
 impl Tracer {
     /// Lists the shared mappings of a process, as far as they lie in `addresses`.
     fn mappings(&self, process: ProcessId, addresses: &Range<u64>) -> Vec<Mapping> {
-        // A process that has ended has no such file, and no mappings either.
-        let maps = fs::read(format!("/proc/{}/maps", self.processes[process].pid)).unwrap_or_default();
-        maps.split(|byte| *byte == b'\n').filter_map(|line| Mapping::parse(line, addresses)).collect()
+        let map = MemoryMap::read(self.processes[process].pid);
+        map.regions().filter_map(|region| Mapping::within(&region, addresses)).collect()
     }
 
     /// Opens a mapped file if it is in a node's folder. Returns the file and its path within that folder.
@@ -245,10 +189,14 @@ mod tests {
 
     #[test]
     fn only_the_shared_part_of_the_addresses_is_found() {
-        let line = |access: &str| format!("1000-5000 {access} 00002000 fe:00 77      /tmp/a b").into_bytes();
+        let find = |access: &str, addresses| {
+            let line = format!("1000-5000 {access} 00002000 fe:00 77      /tmp/a b");
+            let region = Region::parse(line.as_bytes()).expect("the line is valid");
+            Mapping::within(&region, &addresses)
+        };
         let expected = Mapping { range: 0x3000..0x6000, is_writable: true, inode: 77, path: "/tmp/a b".into() };
-        assert_eq!(Mapping::parse(&line("rw-s"), &(0x2000..0x9000)), Some(expected));
-        assert_eq!(Mapping::parse(&line("rw-p"), &(0x2000..0x9000)), None);
-        assert_eq!(Mapping::parse(&line("rw-s"), &(0x5000..0x9000)), None);
+        assert_eq!(find("rw-s", 0x2000..0x9000), Some(expected));
+        assert_eq!(find("rw-p", 0x2000..0x9000), None);
+        assert_eq!(find("rw-s", 0x5000..0x9000), None);
     }
 }

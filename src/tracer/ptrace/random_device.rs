@@ -3,10 +3,11 @@
 //! `getrandom`.
 
 use std::fs::File;
+use std::path::Path;
 
 use super::Tracer;
 use super::elf::Symbols;
-use super::proc_text::read_proc_text;
+use super::memory_map::MemoryMap;
 use super::process::ProcessId;
 use super::registers::GETRANDOM_STUB;
 
@@ -28,34 +29,25 @@ fn find_device(file: &File) -> Option<Device> {
     Some(Device { offset: function.offset, entry: symbols.entry })
 }
 
-/// Returns the load address and the path of libstdc++, given the contents of `/proc/PID/maps`.
-fn find_library(maps: &str) -> Option<(u64, &str)> {
-    // A line has the form `START-END ... /PATH`. The first mapping of a library starts at its load address.
-    let line = maps.lines().find(|line| line.contains(LIBRARY))?;
-    let (start, _) = line.split_once('-')?;
-    let load_address = u64::from_str_radix(start, 16).ok()?;
-    let path_start = line.find('/')?;
-    Some((load_address, &line[path_start..]))
-}
-
 impl Tracer {
     /// Patches the function in a newly executed program whose entry point is loaded at `entry`.
     pub(super) fn replace_own_device(&mut self, process: ProcessId, entry: u64) {
         let path = format!("/proc/{}/exe", self.processes[process].pid);
-        self.replace_device(process, &path, |device| entry.wrapping_sub(device.entry));
+        self.replace_device(process, Path::new(&path), |device| entry.wrapping_sub(device.entry));
     }
 
     /// Patches the function in libstdc++, if the process has loaded that library.
     pub(super) fn replace_loaded_device(&mut self, process: ProcessId) {
-        let maps = read_proc_text(format!("/proc/{}/maps", self.processes[process].pid)).unwrap_or_default();
-        if let Some((load_address, path)) = find_library(&maps) {
-            self.replace_device(process, path, |_| load_address);
+        let map = MemoryMap::read(self.processes[process].pid);
+        // The first region of a library starts at its load address.
+        if let Some(region) = map.regions().find(|region| region.path.to_string_lossy().contains(LIBRARY)) {
+            self.replace_device(process, region.path, |_| region.addresses.start);
         }
     }
 
     /// Makes `std::random_device` call `getrandom`, if the ELF file at `path` defines it. `load_address` returns the
     /// address at which the process has loaded that file.
-    fn replace_device(&mut self, process: ProcessId, path: &str, load_address: impl Fn(&Device) -> u64) {
+    fn replace_device(&mut self, process: ProcessId, path: &Path, load_address: impl Fn(&Device) -> u64) {
         // The stub is empty on ARM64, where `std::random_device` uses the kernel anyway.
         if GETRANDOM_STUB.is_empty() {
             return;

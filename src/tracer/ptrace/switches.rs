@@ -279,7 +279,7 @@ impl Tracer {
         breakpoints.clear();
         // With one CPU, threads are never switched, so no points are needed.
         let file = if self.switches.cpus > 1 {
-            self.switches.files.get_or_compute(&format!("/proc/{pid}/exe"), FilePoints::read)
+            self.switches.files.get_or_compute(format!("/proc/{pid}/exe"), FilePoints::read)
         } else {
             None
         };

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::LazyLock;
 
 use super::elf::Symbols;
-use super::proc_text::read_proc_text;
+use super::memory_map::MemoryMap;
 use super::registers::{FUNCTIONS, PROLOGUE, read_clock};
 
 /// Keys of the auxiliary vector. See `getauxval(3)`.
@@ -67,13 +67,10 @@ fn read_own_vdso() -> Option<Vec<u8>> {
     let auxiliary = std::fs::read("/proc/self/auxv").ok()?;
     let start = auxiliary_entry(&auxiliary, AT_SYSINFO_EHDR)?;
 
-    // The line has the form `START-END ... [vdso]`.
-    let maps = read_proc_text("/proc/self/maps").ok()?;
-    let range = maps.lines().find(|line| line.ends_with("[vdso]"))?.split(' ').next()?;
-    let (_, end_hex) = range.split_once('-')?;
-    let end = u64::from_str_radix(end_hex, 16).ok()?;
+    let map = MemoryMap::read("self");
+    let region = map.regions().find(|region| region.addresses.contains(&start))?;
 
-    let mut image = vec![0; usize::try_from(end - start).ok()?];
+    let mut image = vec![0; usize::try_from(region.addresses.end - start).ok()?];
     let memory = std::fs::File::open("/proc/self/mem").ok()?;
     memory.read_exact_at(&mut image, start).ok()?;
     Some(image)
