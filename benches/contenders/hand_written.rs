@@ -1,6 +1,9 @@
 //! The echo loop that an experienced Rust programmer would write by hand: one thread, borrowed fields, a reply that is
 //! assembled from pieces, and one write for each read. It has no timers, and exits on a bad line.
 
+#[path = "stdout.rs"]
+mod stdout;
+
 use std::borrow::Cow;
 use std::io;
 
@@ -46,18 +49,9 @@ pub fn serve(parse: impl Fn(&[u8]) -> io::Result<Request<'_>>) -> io::Result<()>
         input.copy_within(start..end, 0);
         end -= start;
 
-        flush(&mut output)?;
+        stdout::write_all(&output)?;
+        output.clear();
     }
-}
-
-/// Writes all of `output` to stdout, and empties it.
-fn flush(output: &mut Vec<u8>) -> io::Result<()> {
-    let mut written = 0;
-    while written < output.len() {
-        written += rustix::io::write(rustix::stdio::stdout(), &output[written..])?;
-    }
-    output.clear();
-    Ok(())
 }
 
 fn reply(request: &Request<'_>, output: &mut Vec<u8>) -> io::Result<()> {

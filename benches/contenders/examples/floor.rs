@@ -7,6 +7,9 @@
 //! The node also takes the values from a `gossip` message, whose first list must be `ops`. It sends no gossip. With
 //! `--timer`, the node waits for a timer as well as for input. With `--delay`, it holds each reply back for 50 ms.
 
+#[path = "../stdout.rs"]
+mod stdout;
+
 use std::io;
 
 use memchr::memchr;
@@ -105,10 +108,7 @@ impl Node {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let mut written = 0;
-        while written < self.out.len() {
-            written += rustix::io::write(rustix::stdio::stdout(), &self.out[written..])?;
-        }
+        stdout::write_all(&self.out)?;
         self.out.clear();
         Ok(())
     }

@@ -3,6 +3,9 @@
 //! It assumes that a batch fits in the buffer, that the replies fit in the pipe, and that every message is an `init` or
 //! an `echo`.
 
+#[path = "../stdout.rs"]
+mod stdout;
+
 use std::io::{self, Write as _};
 use std::mem;
 use std::os::fd::AsRawFd as _;
@@ -110,7 +113,8 @@ fn main() -> io::Result<()> {
             buffer.copy_within(start..end, 0);
             pending = end - start;
 
-            flush(&mut out)?;
+            stdout::write_all(&out)?;
+            out.clear();
 
             // After a hangup, no further event comes, so the input must be read to its end.
             let is_pipe_empty = length < SHORT_READ;
@@ -119,14 +123,4 @@ fn main() -> io::Result<()> {
             }
         }
     }
-}
-
-/// Writes all of `out` to stdout, and empties it.
-fn flush(out: &mut Vec<u8>) -> io::Result<()> {
-    let mut written = 0;
-    while written < out.len() {
-        written += rustix::io::write(rustix::stdio::stdout(), &out[written..])?;
-    }
-    out.clear();
-    Ok(())
 }
