@@ -35,7 +35,8 @@ impl Memory for ProcessMemory<'_> {
         let Process { node, pid, .. } = *self.process;
         // Without readable maps, as after the process has ended, the futex counts as private.
         let map = MemoryMap::read(pid);
-        let Some(region) = map.regions().find(|region| region.is_shared && region.addresses.contains(&address)) else {
+        let region = map.regions().find(|region| region.addresses.contains(&address));
+        let Some(region) = region.filter(|region| region.is_shared) else {
             return FutexKey::Private(self.id, address);
         };
         FutexKey::Shared { node, device: region.device, file: region.inode, offset: region.offset_in_file(address) }
