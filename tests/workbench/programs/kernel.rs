@@ -6,8 +6,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use gossip_gloomers::simulation::{Simulation, Workload};
-use test_support::executables;
 use test_support::run::Folder;
+use test_support::{executables, tools};
 
 use super::{ECHO, EXACT_ECHO, assert_linux_agrees, compile_c, program, run, run_trouble, run_trouble_with};
 
@@ -101,13 +101,12 @@ fn cpp_random_device_is_seeded_if_the_path_of_its_library_is_not_utf8() {
     const LIBRARY: &str = "libstdc++.so.6";
     let Some((_folder, echo)) = program("node_echo.c") else { return };
     let Some(node) = compile_c("random_device.cc", "") else { return };
-    let copy_library = format!(r#"cp "$("$TOOL" -print-file-name={LIBRARY})" node"#);
-    let library = executables::build("c++", &copy_library, &[]).expect("the compiler finds its library");
+    let library = tools::probe(&format!("c++ -print-file-name={LIBRARY}")).expect("the compiler finds its library");
 
     let folder = Folder::new();
     let libraries = folder.join(OsStr::from_bytes(b"caf\xe9"));
     fs::create_dir(&libraries).expect("create the library's folder");
-    fs::copy(library, libraries.join(LIBRARY)).expect("copy the library");
+    fs::copy(library.trim_end(), libraries.join(LIBRARY)).expect("copy the library");
     let launcher = super::script(&folder, r#"exec env LD_LIBRARY_PATH="$(echo "$(dirname "$0")"/caf*)" "$@""#);
 
     let [first, again, other] = [1, 1, 2].map(|seed| run(&launcher, seed, ECHO, &[&node, &echo]).log);
