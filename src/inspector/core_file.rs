@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io;
 use std::ops::Range;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileExt as _;
 
 use object::elf::{self, FileHeader64, Ident, NoteHeader64, ProgramHeader64};
@@ -157,7 +158,7 @@ fn mapped_files(process: &Process) -> Vec<u8> {
         push_words(&mut contents, &[file.addresses.start, file.addresses.end, file.offset / PAGE]);
     }
     for file in &files {
-        contents.extend_from_slice(file.path.as_bytes());
+        contents.extend_from_slice(file.path.as_os_str().as_bytes());
         contents.push(0);
     }
     contents
@@ -250,6 +251,8 @@ fn file_header(segment_count: u16) -> FileHeader64<LittleEndian> {
 
 #[cfg(test)]
 mod tests {
+    use std::path::PathBuf;
+
     use super::*;
 
     #[test]
@@ -260,7 +263,7 @@ mod tests {
             is_writable: true,
             is_executable: false,
             offset: 0,
-            path: String::new(),
+            path: PathBuf::new(),
         };
         let sizes = [MAX_MAPPING_BYTES, MAX_MAPPING_BYTES + PAGE];
         assert_eq!(sizes.map(|size| stored_size(&mapping(size))), [MAX_MAPPING_BYTES, 0]);

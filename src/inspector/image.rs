@@ -5,7 +5,7 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::io::{self, Read as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use flate2::read::ZlibDecoder;
@@ -84,7 +84,7 @@ impl std::fmt::Debug for Image {
 }
 
 impl Image {
-    fn read(path: &str) -> io::Result<Self> {
+    fn read(path: &Path) -> io::Result<Self> {
         let bytes = std::fs::read(path)?;
         let elf = Elf::parse(&bytes).map_err(unexpected)?;
         let first_segment = elf.segments().next().ok_or_else(|| unexpected("the file has no segments"))?;
@@ -293,7 +293,7 @@ fn trim_libraries<'a>(rows: &'a [LineRow<'a>], may_be_own: impl Fn(&str) -> bool
 /// The images that have been read, by their path. The files must not change during a run.
 #[derive(Debug, Default)]
 pub(crate) struct Images {
-    by_path: HashMap<String, Rc<Image>>,
+    by_path: HashMap<PathBuf, Rc<Image>>,
 }
 
 impl Images {

@@ -271,7 +271,7 @@ fn is_executable_named(file_name: &str, name: &str) -> bool {
 pub fn write_core_file(pid: i32, threads: &[(i32, &[u64])], path: &Path) -> io::Result<PathBuf> {
     let process = Process::open(pid)?;
     core_file::write(&process, threads, &std::fs::File::create(path)?)?;
-    Ok(process.executable()?.path.clone().into())
+    Ok(process.executable()?.path.clone())
 }
 
 /// Returns the error for data that is not laid out as expected.

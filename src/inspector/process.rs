@@ -1,10 +1,12 @@
 //! The memory and the memory map of a stopped process.
 
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::unexpected;
 
@@ -18,17 +20,19 @@ pub(crate) struct Mapping {
     /// The offset of the mapping in its file.
     pub(crate) offset: u64,
     /// The file's path, a name such as `[stack]`, or nothing for anonymous memory.
-    pub(crate) path: String,
+    pub(crate) path: PathBuf,
 }
 
 impl Mapping {
-    /// Parses a line of the form `start-end permissions offset device inode path`. The path may contain spaces.
-    fn parse(line: &str) -> Option<Self> {
+    /// Parses a line of the form `start-end permissions offset device inode path`.
+    fn parse(line: &[u8]) -> Option<Self> {
         const FIELD_COUNT: usize = 6;
-        let mut fields = line.splitn(FIELD_COUNT, ' ');
-        let (start, end) = fields.next()?.split_once('-')?;
-        let permissions = fields.next()?;
-        let offset = fields.next()?;
+        // Only the path may contain spaces or invalid UTF-8.
+        let mut fields = line.splitn(FIELD_COUNT, |byte| *byte == b' ');
+        let mut next_text = || str::from_utf8(fields.next()?).ok();
+        let (start, end) = next_text()?.split_once('-')?;
+        let permissions = next_text()?;
+        let offset = next_text()?;
         let _device = fields.next();
         let _inode = fields.next();
         let path = fields.next().unwrap_or_default();
@@ -40,16 +44,17 @@ impl Mapping {
             is_writable: permissions.contains('w'),
             is_executable: permissions.contains('x'),
             offset: hex(offset)?,
-            path: path.trim_start().to_owned(),
+            path: OsStr::from_bytes(path.trim_ascii_start()).into(),
         })
     }
 
     pub(crate) fn is_file(&self) -> bool {
-        self.path.starts_with('/')
+        self.path.is_absolute()
     }
 
+    /// Returns the last part of the path, or an empty string if there is none or it is not UTF-8.
     pub(crate) fn file_name(&self) -> &str {
-        self.path.rsplit_once('/').map_or("", |(_, name)| name)
+        self.path.file_name().and_then(OsStr::to_str).unwrap_or_default()
     }
 }
 
@@ -73,20 +78,22 @@ pub(crate) struct Process {
 
 impl Process {
     /// Returns the path at which we find a file of the process, which may have its own mounts.
-    pub(crate) fn file(&self, path: &str) -> String {
-        format!("/proc/{}/root{path}", self.pid)
+    pub(crate) fn file(&self, path: &Path) -> PathBuf {
+        let mut outside_path = OsString::from(format!("/proc/{}/root", self.pid));
+        outside_path.push(path);
+        outside_path.into()
     }
 
     pub(crate) fn open(pid: i32) -> io::Result<Self> {
         let maps = fs::read(format!("/proc/{pid}/maps"))?;
-        let mappings = String::from_utf8_lossy(&maps).lines().filter_map(Mapping::parse).collect();
+        let mappings = maps.split(|byte| *byte == b'\n').filter_map(Mapping::parse).collect();
         Ok(Self { pid, memory: File::open(format!("/proc/{pid}/mem"))?, mappings })
     }
 
     /// Returns the first mapping of the program that the process executes.
     pub(crate) fn executable(&self) -> io::Result<&Mapping> {
         let path = fs::read_link(format!("/proc/{}/exe", self.pid))?;
-        let mapping = self.mappings.iter().find(|mapping| mapping.path == path.to_string_lossy());
+        let mapping = self.mappings.iter().find(|mapping| mapping.path == path);
         mapping.ok_or_else(|| unexpected("the executable is not mapped"))
     }
 
@@ -142,9 +149,9 @@ mod tests {
 
     #[test]
     fn a_mapping_may_have_no_path_or_a_path_with_spaces() {
-        let file = Mapping::parse("400000-401000 r-xp 00002000 fe:00 77      /my nodes/echo").expect("a mapping");
+        let file = Mapping::parse(b"400000-401000 r-xp 00002000 fe:00 77      /my nodes/echo").expect("a mapping");
         assert_eq!((file.addresses.clone(), file.offset, file.file_name()), (0x40_0000..0x40_1000, 0x2000, "echo"));
-        let anonymous = Mapping::parse("7f00-7f80 rw-p 00000000 00:00 0 ").expect("a mapping");
+        let anonymous = Mapping::parse(b"7f00-7f80 rw-p 00000000 00:00 0 ").expect("a mapping");
         assert!(anonymous.is_writable && !anonymous.is_file());
     }
 }

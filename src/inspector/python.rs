@@ -87,7 +87,7 @@ impl Python {
     fn find_thread_state(&self, process: &Process, stack_pointer: u64) -> io::Result<Option<u64>> {
         let Some(stack) = process.mapping_at(stack_pointer) else { return Ok(None) };
         let states = self.thread_states(process)?;
-        let is_main_thread = stack.path == "[stack]";
+        let is_main_thread = stack.path.as_os_str() == "[stack]";
         if is_main_thread {
             // The main thread is the oldest, and the states are listed newest first.
             return Ok(states.last().copied());

@@ -3,7 +3,9 @@
 //! Each program in `source_lines/` takes the name of a bug, and a comment with that name ends the faulty line. The
 //! variables `PYTHONS` and `GOS` list the interpreters and compilers to test with, separated by spaces.
 
+use std::ffi::OsStr;
 use std::fs;
+use std::os::unix::ffi::OsStrExt as _;
 
 use serde_json::Value;
 use test_support::binary::can_trace;
@@ -112,6 +114,15 @@ fn hangs_wrong_replies_and_crashes_in_python_lead_to_their_line() {
 #[test]
 fn floods_and_stray_prints_in_python_lead_to_their_line() {
     assert_finds_in_python(&["floods", "prints"]);
+}
+
+#[test]
+fn a_program_whose_path_is_not_utf8_has_source_lines() {
+    let Some(program) = Program::c() else { return };
+    let launcher = program.folder.join("node");
+    fs::rename(&launcher, program.folder.join(OsStr::from_bytes(b"caf\xe9"))).expect("rename the program");
+    executables::script(&launcher, r#"exec "$(dirname "$0")"/caf* "$@""#);
+    program.assert_finds("lies");
 }
 
 #[test]
