@@ -22,7 +22,8 @@ pub struct FailedCase {
     pub case: SwarmCase,
     /// A description of the failure.
     pub failure: String,
-    /// The signature of the failure that the command reproduces. Absent in reports from earlier releases.
+    /// The signature of the failure. If the failure ended the swarm's run, the command runs past it and may find more.
+    /// Absent in reports from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<Signature>,
     /// The test's kinds of failure. Absent in reports from earlier releases, so use [`Self::findings`].

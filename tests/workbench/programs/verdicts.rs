@@ -22,14 +22,46 @@ fn read_json(file: &Path) -> Value {
     serde_json::from_slice(&std::fs::read(file).expect("read the file")).expect("valid JSON")
 }
 
-/// Asserts that a command fails with this signature.
-fn assert_replays(folder: &Folder, command: &Value, signature: &Value) {
+/// The result of a command that a swarm printed for a failure.
+struct Replay {
+    signature: Value,
+    stderr: String,
+}
+
+/// Runs a command from a swarm's report, and asserts that it fails.
+fn replay(folder: &Folder, command: &Value) -> Replay {
     let command = command.as_str().expect("the command is a string");
-    let command = command.replacen("gloomers test", "gloomers test --json --quiet --experiments 0", 1);
+    let command = command.replacen("gloomers test", "gloomers test --json --experiments 0", 1);
     let output = folder.shell(&command);
     let results: Value = serde_json::from_str(&output.stdout).expect(&command);
+    let signature = results["gloomers"]["signature"].clone();
     assert!(signature.is_object() && matches!(output.status, 1 | 255), "{command}");
-    assert_eq!(&results["gloomers"]["signature"], signature, "{command}");
+    Replay { signature, stderr: output.stderr }
+}
+
+/// Asserts that a command fails with this signature.
+fn assert_replays(folder: &Folder, command: &Value, signature: &Value) {
+    assert_eq!(&replay(folder, command).signature, signature, "{command}");
+}
+
+/// Asserts that the command of a failed seed repeats the swarm's run. `swarm_options` select no seeds.
+fn assert_seed_replays(folder: &Folder, swarm_options: &str, failure: &Value) {
+    let command = &failure["command"];
+    let Replay { signature, stderr } = replay(folder, command);
+    if signature == failure["signature"] {
+        return;
+    }
+
+    // The signatures may differ only if the command ran past the very failure that ended the swarm's run.
+    let description = failure["kinds"][0]["failure"].as_str().expect("the description is a string");
+    assert!(mentions(&stderr, &format!("has already failed, and goes on ({description})")), "{command}\n{stderr}");
+
+    // A known failure ends no run, so this swarm goes as far as the command.
+    let known = "--known 'workload:*' --known 'gloomers:*'";
+    let seed = &failure["seed"];
+    folder.shell(&format!("gloomers swarm --first-seed {seed} --seeds 1 {known} --json {seed}.json {swarm_options}"));
+    let whole_run = &read_json(&folder.join(format!("{seed}.json")))["failures"][0];
+    assert_eq!(signature, whole_run["signature"], "{command}");
 }
 
 #[test]
@@ -142,13 +174,14 @@ fn the_commands_of_two_hundred_failing_seeds_fail_with_the_same_signature() {
         ("txn-rw-register", "rw_forgets"),
     ] {
         let Some((folder, source)) = program(&crate::explain::source(&format!("{name}.py"))) else { return };
-        let options = "--seeds 32 --node-count 2-3 --time-limit 3 --quiet --json swarm.json";
+        let options = format!("-w {workload} --node-count 2-3 --time-limit 3 --quiet --bin '{}'", source.display());
         let Outcome { status, text: out, .. } =
-            folder.shell(&format!("gloomers swarm -w {workload} {options} --bin '{}'", source.display()));
+            folder.shell(&format!("gloomers swarm --seeds 32 --json swarm.json {options}"));
         assert_eq!(status, 1, "{name}: {out}");
         for failure in read_json(&folder.path().join("swarm.json"))["failures"].as_array().expect("an array") {
-            for case in [failure].into_iter().chain(failure.get("shrunk")) {
-                assert_replays(&folder, &case["command"], &case["signature"]);
+            assert_seed_replays(&folder, &options, failure);
+            if let Some(shrunk) = failure.get("shrunk") {
+                assert_replays(&folder, &shrunk["command"], &shrunk["signature"]);
             }
             replayed += 1;
         }
