@@ -16,6 +16,7 @@ const MAX_SLEEP: Duration = Duration::from_millis(1);
 pub(crate) struct Polling {
     polls: u32,
     slept: Duration,
+    is_backing_off: bool,
 }
 
 impl Polling {
@@ -23,7 +24,8 @@ impl Polling {
     /// must sleep.
     pub(crate) fn on_empty_poll(&mut self, free: u32) -> Option<Duration> {
         self.polls = self.polls.saturating_add(1);
-        if self.polls < free {
+        self.is_backing_off = self.polls >= free;
+        if !self.is_backing_off {
             return None;
         }
         self.slept = (self.slept * 2).clamp(MIN_SLEEP, MAX_SLEEP);
@@ -33,11 +35,12 @@ impl Polling {
     /// Grants the free polls again, but keeps the length of the sleep that follows them.
     pub(crate) const fn renew_free_polls(&mut self) {
         self.polls = 0;
+        self.is_backing_off = false;
     }
 
-    /// Returns whether the thread has had to sleep, and has only polled since.
+    /// Returns whether the thread has had to sleep after its latest poll.
     pub(crate) const fn is_backing_off(self) -> bool {
-        !self.slept.is_zero() && self.polls >= FREE_POLLS
+        self.is_backing_off
     }
 }
 
@@ -50,5 +53,19 @@ mod tests {
         let mut polling = Polling::default();
         let slept: Vec<_> = (0..14).map(|_| polling.on_empty_poll(3).unwrap_or_default().as_micros()).collect();
         assert_eq!(slept, [0, 0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000]);
+    }
+
+    #[test]
+    fn a_thread_whose_free_polls_were_renewed_is_not_backing_off_until_it_has_used_them() {
+        let mut polling = Polling::default();
+        while polling.on_empty_poll(FREE_READS).is_none() {}
+        assert!(polling.is_backing_off());
+
+        polling.renew_free_polls();
+        assert!(!polling.is_backing_off());
+        while polling.on_empty_poll(FREE_READS).is_none() {
+            assert!(!polling.is_backing_off());
+        }
+        assert!(polling.is_backing_off());
     }
 }
