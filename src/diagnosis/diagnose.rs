@@ -15,7 +15,7 @@ use crate::explain::{
     silent_nodes,
 };
 use crate::findings::{CheckFailure, Findings};
-use crate::locate::{self, Locations};
+use crate::locate::{self, BusyThreadSearch, Locations};
 use crate::trace::{ShortTrace, Story};
 
 /// A plan with more operations than this gets a story in place of its trace, and so does a crash with a longer trace.
@@ -140,7 +140,8 @@ fn locate_by_replay(
 
     let _activity = Activity::begin("replaying the test to find source lines");
     let is_cut_short = test.outcome.aborted_by.is_some();
-    let locations = Locations::find(test.config, evidence, explanations, &trace.messages(), is_cut_short);
+    let busy_thread = if is_cut_short { BusyThreadSearch::Wanted } else { BusyThreadSearch::Skipped };
+    let locations = Locations::find(test.config, evidence, explanations, &trace.messages(), busy_thread);
     // A canceled replay looks as if the program were not deterministic.
     if interrupts::is_raised() { None } else { Some(locations) }
 }

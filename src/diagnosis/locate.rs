@@ -50,6 +50,13 @@ pub const FILE_NAME: &str = "source-lines.json";
 /// The number of explanations for which threads are inspected. Each needs a few snapshots of a few nodes.
 const MAX_INSPECTED: usize = 10;
 
+/// Whether to replay a test only to find the line of a thread that kept computing, and thus cut the test short.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BusyThreadSearch {
+    Wanted,
+    Skipped,
+}
+
 /// The source lines that were found for one run.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Locations {
@@ -61,16 +68,15 @@ pub struct Locations {
 }
 
 impl Locations {
-    /// Finds the source lines for the explanations of a test, which may have been cut short, and for the messages
-    /// whose IDs are in `traced`. If the test ran a program in virtual time and there is anything to look for, this
-    /// replays the test.
+    /// Finds the source lines for the explanations of a test, and for the messages whose IDs are in `traced`. If the
+    /// test ran a program in virtual time and there is anything to look for, this replays the test.
     #[must_use]
     pub fn find(
         config: &TestConfig,
         evidence: &Evidence<'_>,
         explanations: &[Explanation],
         traced: &[u64],
-        is_cut_short: bool,
+        busy_thread: BusyThreadSearch,
     ) -> Self {
         if !config.has_programs() {
             return Self::default();
@@ -79,7 +85,7 @@ impl Locations {
         let mut sites = stack_trace_sites(explanations, &mut sources);
 
         let targets = ReplayTargets::select(config, evidence, explanations, traced);
-        let needs_replay = !targets.is_empty() || is_cut_short || has_incidents(evidence);
+        let needs_replay = !targets.is_empty() || busy_thread == BusyThreadSearch::Wanted || has_incidents(evidence);
         if !config.virtual_time || !needs_replay {
             return Self { sites, ..Self::default() };
         }

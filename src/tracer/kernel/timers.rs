@@ -12,6 +12,15 @@ const MIN_PERIOD: Duration = Duration::from_micros(50);
 /// The maximum number of POSIX timers per process.
 const MAX_TIMERS: i32 = 1_000;
 
+/// How a program has stated the expiration of a timer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TimerMode {
+    /// As a time on the timer's clock.
+    Absolute,
+    /// As a delay from now.
+    Relative,
+}
+
 /// Identifies a timer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TimerId {
@@ -76,8 +85,9 @@ impl Timer {
     }
 
     /// Returns this timer with a new expiration and interval, and with its counts reset.
-    pub(crate) fn set(self, due: Option<Time>, interval: Duration, is_absolute: bool) -> Self {
-        let follows_wall_clock = is_absolute && matches!(self.clock, libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_ALARM);
+    pub(crate) fn set(self, due: Option<Time>, interval: Duration, mode: TimerMode) -> Self {
+        let has_wall_clock = matches!(self.clock, libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_ALARM);
+        let follows_wall_clock = mode == TimerMode::Absolute && has_wall_clock;
         Self { due, interval, follows_wall_clock, expirations: 0, overrun: 0, ..self }
     }
 
@@ -282,7 +292,7 @@ mod tests {
 
     fn timer(first: u64, interval: u64) -> Timer {
         let new = Timer::new(0, Notification::Nothing, libc::CLOCK_MONOTONIC);
-        new.set(Some(Time::from_nanos(first)), Duration::from_nanos(interval), false)
+        new.set(Some(Time::from_nanos(first)), Duration::from_nanos(interval), TimerMode::Relative)
     }
 
     #[test]
@@ -299,9 +309,9 @@ mod tests {
     #[test]
     fn a_wall_clock_jump_moves_only_absolute_timers() {
         let (second, wall_timer) = (Duration::from_secs(1), Timer::new(0, Notification::Nothing, libc::CLOCK_REALTIME));
-        for (is_absolute, moved) in [(true, 0), (false, 1_000)] {
+        for (mode, moved) in [(TimerMode::Absolute, 0), (TimerMode::Relative, 1_000)] {
             let mut timers = Timers::default();
-            let set = wall_timer.set(Some(Time::from_millis(1_000)), Duration::ZERO, is_absolute);
+            let set = wall_timer.set(Some(Time::from_millis(1_000)), Duration::ZERO, mode);
             timers.arm(WHICH, set, &Clocks::new(1));
             timers.follow_wall_clock(0, |due| due - second);
             assert_eq!(timers.get(WHICH).and_then(|timer| timer.due), Some(Time::from_millis(moved)));

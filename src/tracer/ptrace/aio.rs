@@ -16,7 +16,7 @@ use super::aio_layout::{
     EVENT_BYTES, EVENT_REQUEST, EVENT_RESULT, FDATASYNC, FSYNC, READ, READ_VECTOR, Request, Ring, Submission,
     SubmittedRequest, WRITE, WRITE_VECTOR,
 };
-use super::disk::{AioContext, Demand, Sync};
+use super::disk::{AioContext, Demand, FilePlace, Sync};
 use super::disk_faults::OpenFile;
 use super::disk_writes::{WriteRequest, total_length, with_plain_access};
 use super::file_calls::DiskWork;
@@ -132,8 +132,8 @@ impl Tracer {
         write_stand_ins(&requests, memory)?;
 
         // Only `finish_submission` knows whether an accepted request concerns the node's folder.
-        let is_on_disk = false;
-        let follow_up = self.disk_follow_up(node, is_on_disk, DiskWork::Submit(Submission { ring, requests }));
+        let work = DiskWork::Submit(Submission { ring, requests });
+        let follow_up = self.disk_follow_up(node, FilePlace::Elsewhere, work);
         Ok(self.pass_with_follow_up(thread, follow_up))
     }
 

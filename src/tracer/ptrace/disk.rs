@@ -72,11 +72,18 @@ pub(super) enum Scope {
     Ranges(Vec<(FileId, Range<u64>)>),
 }
 
+/// Where the files of a call are. Disk faults apply only in the node's folder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FilePlace {
+    /// At least one of the files is in the node's folder.
+    OnDisk,
+    Elsewhere,
+}
+
 /// The files that a program asks to sync.
 pub(super) struct SyncTarget {
     pub(super) scope: Scope,
-    /// Whether a part of the scope is in the node's folder, where disk faults apply.
-    pub(super) is_on_disk: bool,
+    pub(super) place: FilePlace,
 }
 
 /// A sync that has begun. It covers only the changes that were made before.
@@ -232,8 +239,11 @@ impl Disk {
     ///
     /// A failure has two side effects. All syncs in progress finish at once, and the unsynced pages in the ranges of
     /// `scope` are abandoned, so that no later sync writes them.
-    pub(super) fn admit_sync(&mut self, SyncTarget { scope, is_on_disk }: SyncTarget) -> Result<Sync, Errno> {
-        let admitted = if is_on_disk { self.admit(Demand { grows: false, syncs: true }) } else { Ok(()) };
+    pub(super) fn admit_sync(&mut self, SyncTarget { scope, place }: SyncTarget) -> Result<Sync, Errno> {
+        let admitted = match place {
+            FilePlace::OnDisk => self.admit(Demand { grows: false, syncs: true }),
+            FilePlace::Elsewhere => Ok(()),
+        };
         if let Err(error) = admitted {
             self.abandon_unsynced_pages(scope);
             return Err(error);

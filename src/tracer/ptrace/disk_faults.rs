@@ -11,7 +11,7 @@ use rustix::fs::{OFlags, fcntl_getfl};
 use rustix::io::Errno;
 
 use super::Tracer;
-use super::disk::{Cache, Demand, Disk};
+use super::disk::{Cache, Demand, Disk, FilePlace};
 use super::file_calls::{DiskCall, DiskWork, FollowUp};
 use super::process::{Decision, KnownFile, KnownFileKey, Resume, Thread, ThreadId, ThreadState};
 use super::registers::Call;
@@ -35,6 +35,10 @@ impl OpenFile {
     /// Returns whether the file is in the node's folder, where disk faults apply.
     pub(super) const fn is_on_disk(&self) -> bool {
         self.name.is_some()
+    }
+
+    pub(super) const fn place(&self) -> FilePlace {
+        if self.is_on_disk() { FilePlace::OnDisk } else { FilePlace::Elsewhere }
     }
 }
 
@@ -281,11 +285,11 @@ impl Tracer {
         Ok(admitted.err().map(Decision::failure))
     }
 
-    /// Returns the follow-up of a call that leaves `work` to be done. If the call concerns the node's folder, as
-    /// `is_on_disk` says, a stalled disk holds it.
-    pub(super) fn disk_follow_up(&self, node: usize, is_on_disk: bool, work: DiskWork) -> Option<FollowUp> {
+    /// Returns the follow-up of a call that leaves `work` to be done. If the call concerns the node's folder, a
+    /// stalled disk holds it.
+    pub(super) fn disk_follow_up(&self, node: usize, place: FilePlace, work: DiskWork) -> Option<FollowUp> {
         let disk = &self.nodes[node].disk;
-        let stalls = is_on_disk && disk.is_stalled();
+        let stalls = place == FilePlace::OnDisk && disk.is_stalled();
         // Even without a cache, a submission has to be carried out, and a write changes the file's metadata.
         let has_work = disk.cache.is_some() || matches!(work, DiskWork::Submit(_) | DiskWork::Write(_));
         if stalls || has_work { Some(FollowUp::Disk(DiskCall { work, stalls })) } else { None }
@@ -293,8 +297,7 @@ impl Tracer {
 
     /// Leaves `work` on the node's folder to be done when a thread's call returns.
     pub(super) fn queue_disk_work(&mut self, thread: ThreadId, work: DiskWork) {
-        let is_on_disk = true;
-        self.pass_with_follow_up(thread, self.disk_follow_up(self.threads[thread].node, is_on_disk, work));
+        self.pass_with_follow_up(thread, self.disk_follow_up(self.threads[thread].node, FilePlace::OnDisk, work));
     }
 
     /// Finishes a call on the disk that has returned `result`. Returns `None` if the thread has to wait.

@@ -6,7 +6,7 @@
 use std::io;
 
 use super::Tracer;
-use super::disk::{Demand, Scope, SyncTarget};
+use super::disk::{Demand, FilePlace, Scope, SyncTarget};
 use super::disk_faults::OpenFile;
 use super::file_calls::DiskWork;
 use super::process::{Decision, ThreadId};
@@ -19,7 +19,7 @@ impl OpenFile {
     pub(super) fn sync_target(&self) -> SyncTarget {
         let id = FileId::of(&self.status);
         let scope = if self.status.is_dir() { Scope::Folder(id) } else { Scope::Ranges(vec![(id, WHOLE_FILE)]) };
-        SyncTarget { scope, is_on_disk: self.is_on_disk() }
+        SyncTarget { scope, place: self.place() }
     }
 }
 
@@ -38,14 +38,14 @@ impl Tracer {
         let node = self.threads[thread].node;
         // A call that syncs no file is left to the kernel.
         let Some(target) = self.sync_target(thread, call)? else { return Ok(Decision::Pass) };
-        let is_on_disk = target.is_on_disk;
+        let place = target.place;
         self.sample_sync_delay(thread);
 
         let sync = match self.nodes[node].disk.admit_sync(target) {
             Ok(sync) => sync,
             Err(error) => return Ok(Decision::failure(error)),
         };
-        let follow_up = self.disk_follow_up(node, is_on_disk, DiskWork::Sync(vec![sync]));
+        let follow_up = self.disk_follow_up(node, place, DiskWork::Sync(vec![sync]));
         // The follow-up runs even though the real call is skipped.
         self.pass_with_follow_up(thread, follow_up);
         Ok(Decision::Return(0))
@@ -54,13 +54,15 @@ impl Tracer {
     /// Returns the files that a call syncs, or `None` if the call is left to the kernel.
     fn sync_target(&self, thread: ThreadId, call: &Call) -> io::Result<Option<SyncTarget>> {
         match (call.number, call.arguments) {
-            (libc::SYS_sync, _) => Ok(Some(SyncTarget { scope: Scope::Everything, is_on_disk: true })),
+            (libc::SYS_sync, _) => Ok(Some(SyncTarget { scope: Scope::Everything, place: FilePlace::OnDisk })),
             (libc::SYS_syncfs, [fd, ..]) => {
                 let Some(open) = self.open_file(thread, fd)? else { return Ok(None) };
                 // `/dev/shm` and the host's files are on other file systems than the node's folder.
                 let is_on_disk = open.private.is_some_and(|private| !private.starts_with(MEMORY));
-                let scope = if is_on_disk { Scope::Everything } else { Scope::Ranges(Vec::new()) };
-                Ok(Some(SyncTarget { scope, is_on_disk }))
+                if !is_on_disk {
+                    return Ok(Some(SyncTarget { scope: Scope::Ranges(Vec::new()), place: FilePlace::Elsewhere }));
+                }
+                Ok(Some(SyncTarget { scope: Scope::Everything, place: FilePlace::OnDisk }))
             }
             (libc::SYS_msync, [address, length, flags, ..]) if is_effective_msync(address, flags as i32) => {
                 Ok(self.scope_of_memory(thread, address, length))

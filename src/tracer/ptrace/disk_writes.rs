@@ -12,7 +12,7 @@ use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::io::Errno;
 
 use super::Tracer;
-use super::disk::{AdmittedWrite, Demand, Sync, WriteMode};
+use super::disk::{AdmittedWrite, Demand, FilePlace, Sync, WriteMode};
 use super::disk_faults::OpenFile;
 use super::file_calls::{DiskWork, FollowUp, Subject, Touch};
 use super::memory::{MAX_TRANSFER, Memory, TraceeBuffer};
@@ -271,7 +271,7 @@ impl Tracer {
 
     /// Arranges for a write to be recorded when its call returns.
     fn record_write_at_exit(&mut self, thread: ThreadId, open: &OpenFile, write: AdmittedWrite) {
-        let follow_up = self.disk_follow_up(self.threads[thread].node, open.is_on_disk(), DiskWork::Write(write));
+        let follow_up = self.disk_follow_up(self.threads[thread].node, open.place(), DiskWork::Write(write));
         self.pass_with_follow_up(thread, follow_up);
     }
 
@@ -289,7 +289,8 @@ impl Tracer {
             return Ok(Decision::Pass);
         };
 
-        let follow_up = match self.prepare_reshape(node, &open.file, open.name.as_deref(), replaced, grows) {
+        let demand = Demand { grows, syncs: false };
+        let follow_up = match self.prepare_reshape(node, &open.file, open.name.as_deref(), replaced, demand) {
             Ok(follow_up) => follow_up,
             Err(error) => return Ok(Decision::failure(error)),
         };
@@ -385,13 +386,13 @@ impl Tracer {
         let Ok(file) = File::open(&path) else { return Ok(None) };
 
         // Extending a file only adds a hole, which needs no space.
-        let grows = false;
+        let demand = Demand { grows: false, syncs: false };
         let name = self.name_on_disk(node, private, &status);
-        self.prepare_reshape(node, &file, name.as_deref(), length..u64::MAX, grows)
+        self.prepare_reshape(node, &file, name.as_deref(), length..u64::MAX, demand)
     }
 
     /// Prepares for a call that may change the length of a private file, and that replaces or removes a range of it.
-    /// Faults apply if the file has a `name` in the node's folder. A call that `grows` the file needs free space.
+    /// Faults apply if the file has a `name` in the node's folder.
     ///
     /// Returns the work to do at the call's exit, if there is any, or the error with which the call must fail.
     fn prepare_reshape(
@@ -400,17 +401,17 @@ impl Tracer {
         file: &File,
         name: Option<&Path>,
         replaced: Range<u64>,
-        grows: bool,
+        demand: Demand,
     ) -> Result<Option<FollowUp>, Errno> {
         let disk = &mut self.nodes[node].disk;
-        let is_on_disk = name.is_some();
-        if is_on_disk {
-            disk.admit(Demand { grows, syncs: false })?;
+        let place = if name.is_some() { FilePlace::OnDisk } else { FilePlace::Elsewhere };
+        if place == FilePlace::OnDisk {
+            disk.admit(demand)?;
         }
         let before = match disk.contents() {
             Some(contents) => contents.begin_change(file, name, replaced),
             None => None,
         };
-        Ok(self.disk_follow_up(node, is_on_disk, DiskWork::Reshape(before)))
+        Ok(self.disk_follow_up(node, place, DiskWork::Reshape(before)))
     }
 }

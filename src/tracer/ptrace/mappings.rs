@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use super::Tracer;
-use super::disk::{Scope, SyncTarget};
+use super::disk::{FilePlace, Scope, SyncTarget};
 use super::disk_faults::OpenFile;
 use super::memory_map::{MemoryMap, Region};
 use super::process::{Decision, ProcessId, ProcessState, Thread, ThreadId};
@@ -151,17 +151,17 @@ impl Tracer {
         }
 
         let mut ranges = Vec::new();
-        let mut is_on_disk = false;
+        let mut place = FilePlace::Elsewhere;
         for mapping in mappings {
             if let Some(file) = self.find_by_path(node, &mapping) {
-                is_on_disk = true;
+                place = FilePlace::OnDisk;
                 ranges.push((file, mapping.range));
             } else if let Some(file) = self.find_by_inode(node, &mapping) {
                 // The path no longer leads to the file, but the file still has a record.
                 ranges.push((file, mapping.range));
             }
         }
-        Some(SyncTarget { scope: Scope::Ranges(ranges), is_on_disk })
+        Some(SyncTarget { scope: Scope::Ranges(ranges), place })
     }
 
     /// Identifies a mapped file whose path exists in the node's folder.

@@ -11,7 +11,7 @@ use super::system;
 use super::waits::{ABSOLUTE, TimeFormat, microseconds};
 use super::{Tracer, ignore_no_such_thread};
 use crate::kernel::descriptors::WakeReason;
-use crate::kernel::timers::{Expired, Notification, Timer, TimerId};
+use crate::kernel::timers::{Expired, Notification, Timer, TimerId, TimerMode};
 use gossip_gloomers_runtime::time::Duration;
 
 /// The offset of `it_value` in `struct itimerspec` and `struct itimerval`. It follows `it_interval`.
@@ -151,8 +151,7 @@ impl Tracer {
     fn set_alarm(&mut self, process: ProcessId, delay: Duration, interval: Duration) {
         let alarm = self.disarmed_alarm(process);
         let due = if delay.is_zero() { None } else { Some(self.node_time(alarm.node) + delay) };
-        let is_absolute = false;
-        self.arm(TimerId::Alarm(process), alarm.set(due, interval, is_absolute));
+        self.arm(TimerId::Alarm(process), alarm.set(due, interval, TimerMode::Relative));
     }
 
     /// Handles the system calls for POSIX timers.
@@ -233,15 +232,15 @@ impl Tracer {
 
         let value_address = address + VALUE_OFFSET;
         let disarms = memory.read_pair(value_address)? == (0, 0);
-        let is_absolute = flags & ABSOLUTE != 0;
+        let mode = if flags & ABSOLUTE == 0 { TimerMode::Relative } else { TimerMode::Absolute };
         let due = if disarms {
             None
-        } else if is_absolute {
+        } else if mode == TimerMode::Absolute {
             self.read_absolute_time(thread, value_address, timer.clock)?
         } else {
             self.read_relative_time(thread, value_address)?
         };
-        Ok(timer.set(due, interval, is_absolute))
+        Ok(timer.set(due, interval, mode))
     }
 
     /// Writes a timer's interval and remaining time to the tracee.

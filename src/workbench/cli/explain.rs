@@ -11,8 +11,8 @@ use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::{json, text_file};
 use gossip_gloomers_diagnosis::explain::{Evidence, Explanation, Question, ReportLine};
 use gossip_gloomers_diagnosis::findings::Findings;
-use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_diagnosis::locate::unreached::{self, UnreachedError};
+use gossip_gloomers_diagnosis::locate::{BusyThreadSearch, Locations};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::judge::{AddedFindings, Layout, check_with_trials};
 use gossip_gloomers_simulator::runner::activity::Activity;
@@ -297,8 +297,7 @@ fn source_locations(
     }
     let config = stored_run::test(folder)?;
     let traced_messages = [];
-    let is_cut_short = false;
-    Ok(Locations::find(&config, evidence, &findings.explanations, &traced_messages, is_cut_short))
+    Ok(Locations::find(&config, evidence, &findings.explanations, &traced_messages, BusyThreadSearch::Skipped))
 }
 
 /// Explains the minimal test within a run's folder, if there is one. An error only causes a warning.

@@ -152,7 +152,7 @@ impl Tracer {
             None
         };
 
-        let follow_up = self.disk_follow_up(node, target.is_on_disk(), DiskWork::Write(write));
+        let follow_up = self.disk_follow_up(node, target.place(), DiskWork::Write(write));
         self.threads[thread].file_call = Some(FileCall { original, follow_up, touches: Vec::new() });
         Ok(Decision::Pass)
     }
