@@ -21,8 +21,8 @@ fn run_spins(arguments: &str, options: &str) -> Option<Run> {
 }
 
 /// Asserts that nodes in this mode abort their test, and that the last screen has a node, its loop and its log line.
-fn assert_aborted(arguments: &str, node_count: usize) {
-    let Some(run) = run_spins(arguments, &format!("--node-count {node_count} --rate 1000")) else { return };
+fn assert_aborted(arguments: &str, options: &str) {
+    let Some(run) = run_spins(arguments, &format!("--rate 1000 {options}")) else { return };
     let context = format!("{arguments}: {}", run.stdout);
     assert!(run.status == 255 && run.reports("has been computing without blocking for 10 s"), "{context}");
 
@@ -37,16 +37,24 @@ fn assert_aborted(arguments: &str, node_count: usize) {
 
 #[test]
 fn nodes_that_log_in_an_endless_loop_abort_the_test_and_are_quoted() {
-    assert_aborted("logs_long_lines", 3);
+    assert_aborted("logs_long_lines", "--node-count 3");
 }
 
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
-fn every_kind_of_endless_loop_aborts_the_test_however_many_nodes_enter_it() {
-    for mode in ["logs", "logs_with_time", "computes_between_calls", "computes", "starts_processes"] {
-        assert_aborted(mode, 25);
-        assert_aborted(&format!("{mode} threaded"), 25);
+fn endless_loops_that_log_or_compute_abort_the_test_however_many_nodes_enter_them() {
+    for mode in ["logs", "logs_with_time", "computes_between_calls", "computes"] {
+        assert_aborted(mode, "--node-count 25");
+        assert_aborted(&format!("{mode} threaded"), "--node-count 25");
     }
+}
+
+/// With jitter, the calls of such a loop take time, so it cannot be told from a correct loop that polls.
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn an_endless_loop_that_starts_processes_aborts_a_test_without_jitter() {
+    assert_aborted("starts_processes", "--node-count 25 --jitter none");
+    assert_aborted("starts_processes threaded", "--node-count 25 --jitter none");
 }
 
 #[test]
