@@ -5,8 +5,9 @@
 //! re-exports, and records each item's signature, public fields, variants and methods. To update the list, run
 //! `GOLDEN=write cargo test --workspace --test repository public_items`.
 //!
-//! Every line of a released list must remain. Some additions break programs too, so the list also has each item's
-//! *shape*: one line with all the members that a struct expression, a `match` or an `impl` has to name.
+//! Every released line, as listed in `tests/earlier/public_items.txt`, must remain. Some additions break programs too,
+//! so the list also has each item's *shape*: one line with all the members that a struct expression, a `match` or an
+//! `impl` has to name.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "the enums of syn are not exhaustive")]
 
@@ -440,19 +441,7 @@ fn the_public_items_match_the_list() {
 #[test]
 fn every_public_item_of_an_earlier_release_keeps_its_signature_and_its_shape() {
     let list = |path: &str| read(&Path::new(ROOT).join("tests").join(path));
-    let commits = ["37cb4ea", "dc6be48", "26c0c50", "21ca1152"];
-    let released = commits.map(|release| list(&format!("earlier/{release}/public_items.txt"))).concat();
-    // Those lists cut a `where` clause after its first bound. `shapes.txt` has the whole signatures.
-    let whole = released.split_inclusive('\n').filter(|line| !line.ends_with(" where N: Node + 'static\n"));
-    let released = whole.collect::<String>() + &list("earlier/21ca1152/shapes.txt");
-    let later_commits = ["e22a2617", "cd84c258", "d2386ab4", "527737a5"];
-    let released =
-        released + &later_commits.map(|release| list(&format!("earlier/{release}/public_items.txt"))).concat();
-    // They also quote the source of the module `shell`. `shell.txt` lists its items instead.
-    let others = released.split_inclusive('\n').filter(|line| !line.starts_with("shell: "));
-    let released = others.collect::<String>() + &list("earlier/e22a2617/shell.txt");
-    // These types appear in signatures but were never exported, so no program can refer to them by name.
-    let released = released.replace("&Wires", "&SocketLinks").replace("&Moment", "&TestSnapshot");
+    let released = list("earlier/public_items.txt");
     let broken = broken_promises(&released, &list("repository/public_items.txt"));
     assert!(broken.is_empty(), "programs can depend on these released items, which changed:\n{}", broken.join("\n"));
 }
