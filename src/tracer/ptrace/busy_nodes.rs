@@ -1,4 +1,8 @@
-//! Aborts a run in which a node never waits, whichever system calls it makes and however many nodes do the same.
+//! Aborts a run in which a node computes or logs without ever waiting, however many nodes do the same.
+//!
+//! A loop whose system calls take virtual time is aborted only if it logs. Three other parts let a correct loop see
+//! time pass: `kernel/polling.rs` for empty polls, `clock_budget.rs` for reads of the clock, and `spins.rs` for a
+//! thread that waits for another one. Change these rules only for a false alarm on a real program.
 //!
 //! Each node has its own limits on the work that it does before all threads are blocked again. Time is forced forward
 //! meanwhile, because the node may be waiting for the clock. The first node that stays busy gets most of the turns, so
