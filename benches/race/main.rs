@@ -8,7 +8,6 @@
 #[path = "../../tests/support/bare_node.rs"]
 mod bare_node;
 mod challenge;
-#[path = "../suite/contender.rs"]
 mod contender;
 mod counted;
 mod counter;

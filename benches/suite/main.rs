@@ -7,16 +7,12 @@
 #[path = "../../tests/support/bare_node.rs"]
 mod bare_node;
 mod codec;
-mod contender;
 mod engine;
 mod gossip;
 #[allow(dead_code, unreachable_pub, reason = "the file is a module of a library")]
 #[path = "../../tests/support/gossip_meta.rs"]
 mod gossip_meta;
 mod lines;
-mod pipe;
-#[path = "../programs.rs"]
-mod programs;
 mod wheel;
 
 use std::time::Duration;
@@ -41,9 +37,5 @@ fn main() {
     engine::bench(&mut criterion);
     gossip::bench(&mut criterion);
     wheel::bench(&mut criterion);
-    // This subject has to build its programs first, so it runs only if the filter names it.
-    if std::env::args().skip(1).any(|argument| argument.contains("pipe")) {
-        pipe::bench(&mut criterion);
-    }
     criterion.final_summary();
 }

@@ -2,8 +2,6 @@
 //!
 //! The competing nodes are in the separate package `benches/contenders`, which is built on first use.
 
-#![allow(dead_code, reason = "the suite and the race each use only some of these items")]
-
 use std::fmt::Display;
 use std::fs;
 use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
