@@ -222,11 +222,9 @@ impl Tracer {
 
     /// Samples the running thread and measures its node's CPU time, if there has been a tick since the last sample.
     pub(super) fn sample_cpu(&mut self, thread: ThreadId) {
-        let tick = self.ticks.count();
-        if tick == self.sampled_tick {
+        if self.ticks.count() == self.sampled_tick {
             return;
         }
-        self.sampled_tick = tick;
 
         let Thread { node, polling, .. } = self.threads[thread];
         let is_polling = polling.is_backing_off() || self.nodes[node].computation.paced.are_polls();
@@ -235,6 +233,9 @@ impl Tracer {
         let computation = &mut self.nodes[node].computation;
         let first = *computation.first_cpu_time.get_or_insert(total);
         computation.cpu_time = total.saturating_sub(first);
+
+        // Measuring thousands of zombies can outlast a tick, which must not make the next sample due at once.
+        self.sampled_tick = self.ticks.count();
     }
 
     /// Returns the time limit that a node has reached, if any.

@@ -30,23 +30,23 @@ impl Tracer {
         self.nodes[node].user_time.time
     }
 
-    /// Returns the user and system time of a node's running processes, and of the children that they have waited for.
+    /// Returns the user and system time of a node's processes, and of the children that they have waited for.
+    ///
+    /// Zombies count too. Otherwise the total would jump by a child's whole life when its parent reaps it.
     pub(super) fn total_cpu_time(&self, node: usize) -> Duration {
-        self.running_pids(node).filter_map(cpu_time_with_children).sum()
+        let pids = self.nodes[node].processes.iter().map(|process| self.processes[*process].pid);
+        pids.filter_map(cpu_time_with_children).sum()
     }
 
     /// Asks the kernel for the total user time of a node's running processes.
     fn measure_user_time(&self, node: usize) -> Duration {
-        self.running_pids(node).filter_map(user_time).sum()
-    }
-
-    fn running_pids(&self, node: usize) -> impl Iterator<Item = pid_t> {
         let processes = self.nodes[node].processes.iter().map(|process| &self.processes[*process]);
-        processes.filter(|process| process.state == ProcessState::Alive).map(|process| process.pid)
+        let running = processes.filter(|process| process.state == ProcessState::Alive);
+        running.filter_map(|process| user_time(process.pid)).sum()
     }
 }
 
-/// Returns the CPU time of a process and of the children that it has waited for, or `None` if it has exited.
+/// Returns the CPU time of a process and of the children that it has waited for, or `None` if it has been reaped.
 fn cpu_time_with_children(pid: pid_t) -> Option<Duration> {
     /// The position of `utime` after the command. `stime`, `cutime` and `cstime` follow.
     const FIRST_FIELD: usize = 11;
