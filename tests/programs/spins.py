@@ -1,6 +1,11 @@
 #!/usr/bin/env python3
-"""An echo node that is busy in the way that its argument names. The modes in `ENDLESS` never reply to a request."""
+"""An echo node that is busy in the way that its argument names. The modes in `ENDLESS` never reply to a request.
 
+The mode `measure` is no node. It prints the number of bursts that take one second of CPU time, which a program in
+virtual time cannot find out. The modes `starts_slowly` and `reaps_child` take that number as their second argument.
+"""
+
+import itertools
 import json
 import logging
 import os
@@ -9,10 +14,13 @@ import select
 import sys
 import threading
 import time
+import timeit
 
 
 def logs_long_lines():
-    print("retrying after: refused", " " * 60_000, file=sys.stderr)
+    """Makes enough system calls to count as busy long before it has logged too much."""
+    os.write(2, b"retrying after: refused")
+    os.write(2, b" " * 4_000 + b"\n")
 
 
 def logs():
@@ -24,7 +32,7 @@ def logs_with_time():
 
 
 def computes_between_calls():
-    sum(range(1_000_000))
+    burst()
     os.getpid()
 
 
@@ -36,19 +44,50 @@ def starts_processes():
     os.system("true")
 
 
+def burst():
+    sum(range(1_000_000))
+
+
+def compute(seconds, between_bursts=os.getpid):
+    """Uses about this much CPU time."""
+    for _ in range(round(seconds * float(sys.argv[2]))):
+        burst()
+        between_bursts()
+
+
 def start_slowly(name):
     """n0 computes for longer than a running node may, and n1 is still busy when n0 has started."""
-    for _ in range(600 if name == "n0" else 70_000):
-        sum(range(1_500_000 if name == "n0" else 0))
-        os.getpid()
+    if name == "n0":
+        compute(SECONDS_OVER_LIMIT)
+    else:
+        for _ in range(70_000):
+            os.getpid()
 
 
+def reap_busy_child():
+    """Reaps a child in the middle of a short computation. The child has worked for long, but has often slept."""
+    child = os.fork()
+    if child == 0:
+        compute(SECONDS_OVER_LIMIT, between_bursts=lambda: time.sleep(0.0001))
+        os._exit(0)
+    os.waitid(os.P_PID, child, os.WEXITED | os.WNOWAIT)
+    # The sleep ends the child's last computation, so the next one starts with a zombie.
+    time.sleep(0.01)
+    compute(0.5)
+    os.waitpid(child, 0)
+    compute(0.5)
+    print("reaped", file=sys.stderr)
+
+
+# Well above the 10 s of a running node, and well below the 60 s of a starting one.
+SECONDS_OVER_LIMIT = 20
 LOOPS = [logs_long_lines, logs, logs_with_time, computes_between_calls, computes, starts_processes]
 ENDLESS = {loop.__name__: loop for loop in LOOPS}
 MODE = sys.argv[1]
 logging.basicConfig()
 LOG = logging.getLogger(__name__)
 lines = queue.SimpleQueue()
+request_numbers = itertools.count()
 
 
 def handle(line):
@@ -59,6 +98,11 @@ def handle(line):
         start_slowly(body["node_id"])
     if body["type"] == "echo":
         reply["echo"] = body["echo"]
+        if MODE == "reaps_child" and next(request_numbers) == 0:
+            reap_busy_child()
+        if "together" in sys.argv:
+            # All nodes wake at the next whole second.
+            time.sleep(1 - time.time() % 1)
         while MODE in ENDLESS:
             ENDLESS[MODE]()
         if MODE == "logs_much":
@@ -71,6 +115,10 @@ def read_lines():
     for line in sys.stdin:
         lines.put(line)
 
+
+if MODE == "measure":
+    print(1 / min(timeit.repeat(burst, timer=time.process_time, number=1, repeat=30)))
+    sys.exit()
 
 print("started", file=sys.stderr)
 if "threaded" in sys.argv:

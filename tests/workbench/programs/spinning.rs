@@ -5,12 +5,12 @@ use std::path::Path;
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
-use test_support::binary;
 use test_support::patience::poll_until;
 use test_support::prose::mentions;
 use test_support::run::Outcome;
+use test_support::{binary, tools};
 
-use super::{Run, program, run};
+use super::{Run, program, run, run_with};
 
 const LAST_SCREEN_ROWS: usize = 24;
 
@@ -20,9 +20,22 @@ fn run_spins(arguments: &str, options: &str) -> Option<Run> {
     Some(run(&node, 1, &format!("-w echo {options}"), &arguments))
 }
 
-/// Asserts that nodes in this mode abort their test, and that the last screen has a node, its loop and its log line.
+/// Runs a mode that needs a certain amount of CPU time, after measuring the machine's speed outside the tracer.
+fn run_calibrated(mode: &str, options: &str) -> Option<Run> {
+    let (_folder, node) = program("spins.py")?;
+    let Outcome { status, stdout: bursts_per_second, text, .. } = Outcome::of(tools::command(node).arg("measure"));
+    assert_eq!(status, 0, "{text}");
+    run_spins(&format!("{mode} {}", bursts_per_second.trim()), options)
+}
+
+/// Asserts that nodes in this mode abort their test.
 fn assert_aborted(arguments: &str, options: &str) {
     let Some(run) = run_spins(arguments, &format!("--rate 1000 {options}")) else { return };
+    assert_reports_loop(&run, arguments);
+}
+
+/// Asserts that a run was aborted, and that its last screen has a node, its loop and its log line.
+fn assert_reports_loop(run: &Run, arguments: &str) {
     let context = format!("{arguments}: {}", run.stdout);
     assert!(run.status == 255 && run.reports("has been computing without blocking for 10 s"), "{context}");
 
@@ -36,8 +49,18 @@ fn assert_aborted(arguments: &str, options: &str) {
 }
 
 #[test]
-fn nodes_that_log_in_an_endless_loop_abort_the_test_and_are_quoted() {
-    assert_aborted("logs_long_lines", "--node-count 3");
+fn nodes_that_log_in_an_endless_loop_abort_the_test_and_all_but_the_first_are_deferred() {
+    let Some((folder, node)) = program("spins.py") else { return };
+    let arguments = ["logs_long_lines", "together"].map(Path::new);
+    let run = run_with(binary::command(), folder.path(), &node, 1, "-w echo --node-count 3 --rate 1000", &arguments);
+    assert_reports_loop(&run, "logs_long_lines");
+
+    let mut line_counts =
+        ["n0", "n1", "n2"].map(|name| folder.stored(&format!("node-logs/{name}.log")).lines().count());
+    line_counts.sort_unstable();
+    let [fewest, middle, most] = line_counts;
+    assert!(fewest > 1, "a node logged only its start: {line_counts:?}");
+    assert!(middle < most / 2, "a second node was not deferred: {line_counts:?}");
 }
 
 #[test]
@@ -73,8 +96,17 @@ fn a_thread_that_polls_with_calls_that_take_time_passes() {
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn the_time_for_starting_does_not_count_against_a_node_that_has_started() {
-    let Some(run) = run_spins("starts_slowly", "--node-count 2 --rate 5 --time-limit 1 --jitter none") else { return };
+    let options = "--node-count 2 --rate 5 --time-limit 1 --jitter none";
+    let Some(run) = run_calibrated("starts_slowly", options) else { return };
     assert!(run.status == 0, "{}", run.stdout);
+}
+
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn the_cpu_time_of_a_reaped_child_does_not_count_as_one_computation() {
+    let options = "--node-count 1 --rate 5 --time-limit 1 --jitter none";
+    let Some(run) = run_calibrated("reaps_child", options) else { return };
+    assert!(run.status == 0 && run.log.contains("reaped"), "{}", run.stdout);
 }
 
 #[test]
