@@ -1,7 +1,6 @@
 //! Tests the Rust programs in `examples`, and those of earlier releases.
 
 mod earlier;
-mod faults;
 mod guide;
 mod own_tests;
 mod served;

@@ -2,6 +2,7 @@
 
 mod challenges;
 mod command_line;
+mod example_faults;
 mod explain;
 mod golden;
 mod programs;

@@ -191,7 +191,7 @@ fn every_example_with_a_timer_or_a_recent_call_sends_no_late_reply_after_a_pause
 #[test]
 fn every_rust_example_is_in_the_table() {
     let mut found = BTreeSet::new();
-    for entry in Path::new(env!("CARGO_MANIFEST_DIR")).join("examples").read_dir().expect("list the examples") {
+    for entry in Path::new(env!("REPOSITORY")).join("examples").read_dir().expect("list the examples") {
         let path = entry.expect("read the entry").path();
         let files = match path.read_dir() {
             Ok(folder) => folder.map(|entry| entry.expect("read the entry").path()).collect(),
