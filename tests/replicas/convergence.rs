@@ -1,59 +1,35 @@
-//! Tests convergence: soon after the faults end, every replica has every operation that survived on any replica.
+//! Tests convergence: by Maelstrom's final reads, every replica has every operation that survived on any replica.
 
 use std::time::Duration;
 
-use gossip_gloomers::engine::SETTLE;
 use test_support::rng::Rng;
 
-use crate::fault_plan::{self, FaultPlan, MAX_PAUSE, Mode};
+use crate::fault_plan::{self, FaultPlan, Mode};
 use crate::network::Cluster;
 use crate::seeds::each_seed;
 
 /// The duration of the phase in which faults are injected.
 const FAULT_DURATION: Duration = Duration::from_secs(8);
 
-/// The interval at which unreachable nodes are probed.
-const PROBE_INTERVAL: Duration = Duration::from_millis(700);
+/// The time from Maelstrom's last heal to its final reads.
+pub(crate) const RECOVERY: Duration = Duration::from_secs(10);
 
-/// The maximum gossip period, in tenths of the one-way latency.
-const PERIOD_TENTHS: u32 = 37;
-/// The maximum gossip period before the latency has been measured.
-const INITIAL_PERIOD: Duration = Duration::from_millis(370);
+/// The largest `--max-staleness` that is promised to meet [`RECOVERY`].
+const MAX_TIMELY_STALENESS: Duration = Duration::from_millis(1700);
 
-/// How long a node may delay an acknowledgment. After that, it sends the acknowledgment in its next gossip slot.
-const ACKNOWLEDGE_WITHIN: Duration = Duration::from_secs(2);
-
-/// The maximum interval between audits, in which a node checks its connections and requests missing operations.
-const AUDIT_INTERVAL: Duration = Duration::from_secs(3);
-
-/// Returns an upper bound on the time from the end of the faults to convergence.
-///
-/// With period T and latency L, propagation takes two rounds and four hops, plus 1 s for retransmissions. This is the
-/// guarantee of 2T + 4L + 1 s that holds while no node is suspected. Before propagation starts, recovery can add these
-/// delays:
-///
-/// - A restarted node has to settle.
-/// - A dropped message is detected after the maximum acknowledgment delay (twice, if an earlier message is
-///   acknowledged last), and may take three attempts to retransmit.
-/// - A suspected node is rediscovered within three probes: one to the unreachable hub, one from that hub, and one to a
-///   node that only one of the hub's followers knows about.
-///
-/// If a node is paused while a message is in transit, the pause inflates the measured latency, and therefore T and L.
-fn bound(cluster: &Cluster, plan: FaultPlan) -> Duration {
-    let pause = if plan.pauses { MAX_PAUSE } else { Duration::ZERO };
-    let hop = cluster.network.max_latency + pause / 2;
-    let period = cluster.settings.max_staleness.unwrap_or((hop * PERIOD_TENTHS / 10).max(INITIAL_PERIOD));
-    let propagation = period * 2 + hop * 4 + Duration::from_secs(1);
-    let ack_delay = ACKNOWLEDGE_WITHIN + period;
-    let attempt = (hop * 4).max(Duration::from_millis(150));
-    SETTLE + ack_delay * 2 + attempt * 3 + PROBE_INTERVAL * 3 + ack_delay.max(AUDIT_INTERVAL) * 2 + propagation
+/// Returns the time in which a cluster must converge. With a large staleness bound, it gets two more rounds.
+fn time_to_converge(cluster: &Cluster) -> Duration {
+    match cluster.settings.max_staleness {
+        Some(staleness) if staleness > MAX_TIMELY_STALENESS => RECOVERY + 2 * staleness,
+        Some(_) | None => RECOVERY,
+    }
 }
 
 fn assert_converges(seed: u64, plan: FaultPlan) {
     let plan = plan.random_subset(&mut Rng::new(!seed));
     let mut cluster = fault_plan::cluster(seed, plan, FAULT_DURATION);
     cluster.advance(FAULT_DURATION);
-    let bound = bound(&cluster, plan);
+    let bound = time_to_converge(&cluster);
     let is_over =
         |cluster: &Cluster| cluster.oracle.have_converged(cluster.running()) && !cluster.has_operations_in_transit();
     let converged = cluster.advance_until(bound, is_over);

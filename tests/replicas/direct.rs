@@ -10,6 +10,7 @@ use serde_json::json;
 use test_support::rng::Rng;
 
 use crate::cluster::NodeCluster;
+use crate::convergence::RECOVERY;
 use crate::network::{Action, Cluster, Network};
 use crate::seeds::each_seed;
 
@@ -29,6 +30,27 @@ fn operations_propagate_around_a_ring_of_one_way_links() {
             let is_everywhere = |cluster: &Cluster| (0..3).all(|node| cluster.holds(node, id));
             assert!(cluster.advance_until(Duration::from_secs(8), is_everywhere), "origin n{node}, {settings:?}");
         }
+    }
+}
+
+#[test]
+fn a_loss_is_repaired_before_maelstroms_final_reads_whenever_the_partition_starts() {
+    let ms = Duration::from_millis;
+    for pause in (0..8_000).step_by(200) {
+        let mut cluster = Cluster::new(3, Network::constant(ms(20)), DIRECT, Rng::new(1));
+        // The acknowledgment of an earlier operation restarts the timeout for the lost one.
+        for (node, wait) in [(0, 900), (2, 4_300), (2, pause)] {
+            cluster.append(node);
+            cluster.advance(ms(wait));
+        }
+        cluster.schedule(Duration::ZERO, Action::Partition(BTreeSet::from([(0, 2), (2, 0), (1, 2), (2, 1)])));
+        cluster.advance(ms(900));
+        let lost = cluster.append(2);
+        cluster.advance(ms(800));
+
+        cluster.schedule(Duration::ZERO, Action::Partition(BTreeSet::new()));
+        let is_everywhere = |cluster: &Cluster| (0..3).all(|node| cluster.holds(node, lost));
+        assert!(cluster.advance_until(RECOVERY, is_everywhere), "after a pause of {pause} ms");
     }
 }
 

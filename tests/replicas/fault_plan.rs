@@ -10,7 +10,7 @@ use test_support::rng::Rng;
 use crate::network::{Action, Cluster, Network};
 
 /// The maximum duration of a pause.
-pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(2);
+const MAX_PAUSE: Duration = Duration::from_secs(2);
 
 /// The maximum time between a kill and the restart.
 const MAX_DOWNTIME: Duration = Duration::from_secs(2);

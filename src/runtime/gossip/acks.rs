@@ -5,7 +5,7 @@ use super::incident::{Decision, Incident, Unacknowledged};
 use super::latency::Transit;
 use super::mode::Mode;
 use super::replica::Replica;
-use super::timing::{ACK_DELAY, DIRECT_ACK_DELAY, Event, LOSS_WINDOW, REPEAT_FOR};
+use super::timing::{ACK_DELAY, Event, LOSS_WINDOW, REPEAT_FOR};
 use crate::node::Peer;
 use crate::time::{Duration, Time};
 
@@ -173,7 +173,7 @@ impl Replica {
         let is_parent = self.parent == Some(peer);
         match self.mode {
             // The follower's report and the hub's round each wait for this delay.
-            Mode::Direct => DIRECT_ACK_DELAY * 2,
+            Mode::Direct => ACK_DELAY * 2,
             // A message that is sent in a slot arrives just before the round.
             Mode::Rounds if is_parent && self.has_slots() => self.rounds.max_margin(),
             Mode::Rounds if is_parent => self.rounds.max_period(),

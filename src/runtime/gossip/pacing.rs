@@ -6,7 +6,7 @@
 use super::mode::Mode;
 use super::replica::Replica;
 use super::rounds::IDLE_PERIODS;
-use super::timing::{CONTACT_INTERVAL, DIRECT_ACK_DELAY, Event};
+use super::timing::{ACK_DELAY, CONTACT_INTERVAL, Event};
 use crate::node::Peer;
 use crate::time::Time;
 
@@ -33,7 +33,7 @@ impl Replica {
     /// hub first waits for its followers to report what they have received.
     pub(super) fn next_round(&self, now: Time) -> Time {
         match self.mode {
-            Mode::Direct => now + DIRECT_ACK_DELAY + self.rounds.latency().padded_round_trip(),
+            Mode::Direct => now + ACK_DELAY + self.rounds.latency().padded_round_trip(),
             Mode::Rounds if self.is_hub() => self.rounds.next(now),
             Mode::Rounds => now,
         }
@@ -80,7 +80,7 @@ impl Replica {
         if self.parent == Some(peer) {
             self.waiting_since.get_or_insert(now);
             let at = match self.mode {
-                Mode::Direct => now + DIRECT_ACK_DELAY,
+                Mode::Direct => now + ACK_DELAY,
                 Mode::Rounds => self.next_slot(peer, now),
             };
             self.send_by(peer, at);

@@ -8,7 +8,7 @@ use super::log::{Copied, Label, Origin, Position, Text};
 use super::message::Message;
 use super::mode::Mode;
 use super::replica::Replica;
-use super::timing::{Event, SOURCE_TIMEOUT, Tick, whole_micros};
+use super::timing::{ACK_DELAY, Event, SOURCE_TIMEOUT, Tick, whole_micros};
 use super::view::{View, apply};
 use crate::node::{Node, Peer};
 use crate::outbox::Outbox;
@@ -336,7 +336,7 @@ impl Replica {
         if self.links[parent].inbound.has_gap() {
             self.schedule_repair(parent, now);
         } else if message.must_be_acknowledged() && !may_omit_acknowledgment {
-            self.deadlines.by(Event::Acknowledge, now + self.mode.ack_delay());
+            self.deadlines.by(Event::Acknowledge, now + ACK_DELAY);
         }
     }
 

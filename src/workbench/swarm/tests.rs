@@ -6,6 +6,7 @@ mod mutants;
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use gossip_gloomers_runtime::raft::MAX_DELAY;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::judge::Aliases;
 use gossip_gloomers_simulator::judge::Failure;
@@ -60,6 +61,36 @@ fn the_nodes_of_every_workload_pass_a_few_seeds() {
         assert!(report.failures.is_empty(), "{report}");
         assert!(report.operations > 0);
     }
+}
+
+/// Runs a swarm for each built-in node that has options, with each kind of value.
+fn assert_every_setting_passes(seed_options: &str) {
+    let mut settings = Vec::new();
+    for workload in ["broadcast", "g-set", "pn-counter", "kafka", "txn-rw-register"] {
+        for staleness in ["0", "300ms", "1700ms"] {
+            settings.push(format!("-w {workload} -- --max-staleness {staleness}"));
+        }
+    }
+    for workload in ["lin-kv", "txn-list-append"] {
+        settings.push(format!("-w {workload} -- --max-delay {}ms", MAX_DELAY.as_millis()));
+    }
+
+    for setting in settings {
+        let (status, text) = run_swarm(&format!("--no-shrink {seed_options} {setting}"));
+        assert_eq!(status, VALID, "{setting}: {text}");
+    }
+}
+
+#[test]
+fn every_setting_of_the_nodes_passes_a_few_seeds() {
+    assert_every_setting_passes("--seeds 4");
+}
+
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn every_setting_of_the_nodes_passes_thousands_of_seeds() {
+    let first_seed = std::env::var("FIRST_SEED").unwrap_or_else(|_| "1".to_owned());
+    assert_every_setting_passes(&format!("--seeds 2000 --first-seed {first_seed}"));
 }
 
 #[test]
