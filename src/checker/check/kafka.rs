@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, HashSet};
 use super::{AnomalyKind, CheckError, CheckReport, Paragraph, Verdict, Violation, in_words};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
-use commits::{CommitAnomaly, WrongOffset};
+use commits::{CommitAnomaly, FinalOffset, WrongOffset};
 use orders::LogOrders;
 use record::LogHistory;
 
@@ -26,8 +26,6 @@ pub use lag::Lag;
 
 /// The maximum number of errors per anomaly that get an explanation.
 const MAX_EXPLAINED: usize = 3;
-
-const COMMIT_ANOMALIES: [CommitAnomaly; 2] = [CommitAnomaly::Forgotten, CommitAnomaly::Invented];
 
 /// The result of checking a kafka history.
 #[derive(Debug, Clone, PartialEq)]
@@ -94,7 +92,7 @@ pub fn check(history: &History) -> Result<KafkaReport, CheckError> {
         worst_lag: lag::worst(&logs, history),
         errors: summaries.chain(sequences::check(&logs, &orders)).collect(),
         info_causes: info_causes(history),
-        wrong_offsets: commits::check(history),
+        wrong_offsets: commits::check(history, &[]),
     })
 }
 
@@ -136,6 +134,27 @@ fn info_causes(history: &History) -> Vec<Value> {
 }
 
 impl KafkaReport {
+    /// Checks the wrong offsets again, with the offsets that the nodes listed after the test.
+    #[must_use]
+    pub fn with_final_offsets(mut self, history: &History, final_offsets: &[FinalOffset]) -> Self {
+        if !self.wrong_offsets.is_empty() {
+            self.wrong_offsets = commits::check(history, final_offsets);
+        }
+        self
+    }
+
+    /// Returns whether the nodes have caught up with every commit that they seemed to have forgotten.
+    #[must_use]
+    pub fn are_commits_only_late(&self) -> bool {
+        self.wrong_offsets(CommitAnomaly::Forgotten).all(WrongOffset::is_only_late)
+    }
+
+    /// Returns the anomalies of commits, the more serious one first.
+    fn commit_anomalies(&self) -> [CommitAnomaly; 2] {
+        use CommitAnomaly::{Forgotten, Invented};
+        if self.are_commits_only_late() { [Invented, Forgotten] } else { [Forgotten, Invented] }
+    }
+
     /// Removes the wrong offsets that a request outside the history may explain. Any map in `sent` is treated as a
     /// possible commit for each of its keys.
     #[must_use]
@@ -238,7 +257,7 @@ impl CheckReport for KafkaReport {
 
     fn extended_violations(&self) -> Vec<Violation> {
         let mut violations = Vec::new();
-        for kind in COMMIT_ANOMALIES {
+        for kind in self.commit_anomalies() {
             let Some(first) = self.wrong_offsets(kind).next() else { continue };
             let anomaly = AnomalyKind::Commit(kind);
             let count = self.wrong_offsets(kind).count();
@@ -255,7 +274,7 @@ impl CheckReport for KafkaReport {
                 paragraphs.push(Paragraph::labeled(anomaly.name(), sentence));
             }
         }
-        for anomaly in COMMIT_ANOMALIES {
+        for anomaly in self.commit_anomalies() {
             for wrong in self.wrong_offsets(anomaly).take(MAX_EXPLAINED) {
                 paragraphs.push(Paragraph::labeled(anomaly.name(), wrong.sentence()));
             }

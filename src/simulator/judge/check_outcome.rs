@@ -101,6 +101,8 @@ pub struct CheckOutcome {
     pub result: CheckResult,
     /// The anomalies that the check found.
     pub anomalies: Vec<AnomalyKind>,
+    /// Whether the run shows that a lagging replica explains the anomalies. They then count only with `--strict`.
+    pub is_mere_lag: bool,
     /// The kinds of failure, if the judge knows more than the names of the anomalies. Use [`Self::kinds`].
     pub refined_kinds: Vec<FailureKind>,
     /// The reason why the check did not pass; empty if it passed.
@@ -116,6 +118,7 @@ impl CheckOutcome {
             check,
             result: Verdict::from(violations.is_empty()).into(),
             anomalies: violations.iter().map(|violation| violation.anomaly).collect(),
+            is_mere_lag: false,
             refined_kinds: Vec::new(),
             why: violations.iter().map(|violation| &*violation.sentence).collect::<Vec<_>>().join("; "),
             look_at: look_at.iter().map(|name| (*name).to_owned()).collect(),

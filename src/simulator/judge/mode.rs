@@ -30,6 +30,7 @@ impl Standard {
             Counted::Always => true,
             Counted::BeyondMaelstrom => self != Self::Maelstrom,
             Counted::InChallenge => matches!(self, Self::Challenge | Self::Strict),
+            Counted::PerAnomaly if outcome.is_mere_lag => self == Self::Strict,
             Counted::PerAnomaly if outcome.anomalies.iter().any(|it| self.counts_anomaly(AnomalyRow::of(*it))) => true,
             Counted::Strict | Counted::PerAnomaly => self == Self::Strict,
             Counted::Never => false,

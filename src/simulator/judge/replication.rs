@@ -13,7 +13,7 @@ use gossip_gloomers_runtime::time::Duration;
 
 use super::check_outcome::{NOTHING_REPLICATED, NOTHING_STORED, violation};
 use super::{Check, CheckOutcome, Layout};
-use crate::runner::{FinalRegister, Outcome, RequestLog, RequestResult, TestConfig};
+use crate::runner::{Convergence, FinalRegister, Outcome, RequestLog, RequestResult, TestConfig};
 use crate::workload::{Data, is_final_poll};
 use accesses::{Version, polled_log, read_count, read_versions, written_versions};
 
@@ -31,34 +31,46 @@ const MAX_QUOTE: usize = 40;
 pub(super) fn check(outcome: &Outcome, config: &TestConfig) -> CheckOutcome {
     let mut spread = WriteSpread::of(&outcome.history, Layout::of(config));
     let data = config.workload.descriptor().data;
+    // A correct node may show a write only after the history has ended.
+    spread.add_final_registers(&outcome.extended.final_registers);
     // Maelstrom's own checker reports the messages of a log that no poll returned.
     if data == Data::Versions && spread.stores_nothing() {
         return failure(NOTHING_STORED, spread.describe_lack_of_storage());
     }
-    spread.add_final_registers(&outcome.extended.final_registers);
 
+    // The count of messages ends with the history, but a replicated write proves a later message.
+    let has_sent_messages = outcome.counts.servers.send > 0 || spread.has_replication();
     let mut result = CheckOutcome::of(Check::Replication, &[], &[]);
     for node in 0..config.nodes.len() {
-        let Some(why) = spread.describe_lack_of_replication(node, data, &outcome.extended.final_registers) else {
+        let Some(example) = spread.missing_write(node, data, &outcome.extended.final_registers) else {
             continue;
         };
         // Nodes that sent messages may have tried to replicate, so they fail only after enough reads and enough time.
-        let has_sent_messages = outcome.counts.servers.send > 0;
         if has_sent_messages && !spread.has_enough_reads_for(node) {
             continue;
         }
+
+        let finding = describe_lack_of_replication(&config.nodes[node], outcome);
         if !has_sent_messages || had_time_to_replicate(&outcome.requests, node) {
+            let why = format!("{finding}, although the challenge requires replication. {example}");
             return failure(NOTHING_REPLICATED, why);
         }
-
-        let name = &config.nodes[node];
         let why = format!(
-            "no value was replicated from {name}, but it had little time without a fault; try another seed, or raise \
-             --time-limit"
+            "{finding}, but that node had little time without a fault; try another seed, or raise --time-limit"
         );
         result = CheckOutcome::undecided(Check::Replication, "not-checked", why);
     }
     result
+}
+
+/// Says that the writes of a node were seen on no other node. If the replicas are equal, those writes may have been
+/// replicated and have lost against other writes.
+fn describe_lack_of_replication(node: &str, outcome: &Outcome) -> String {
+    if outcome.extended.convergence == Some(Convergence::Equal) {
+        format!("no other node ever returned a write of {node}")
+    } else {
+        format!("no value was replicated from {node}")
+    }
 }
 
 fn failure(anomaly: &'static str, why: String) -> CheckOutcome {
@@ -154,6 +166,11 @@ impl<'a> WriteSpread<'a> {
         self.nodes[writer].reach = self.nodes[writer].reach.max(scope);
     }
 
+    /// Returns whether any write has reached another node.
+    fn has_replication(&self) -> bool {
+        self.nodes.iter().any(|node| node.reach == Reach::Cluster)
+    }
+
     fn total_reads(&self) -> usize {
         self.nodes.iter().map(|node| node.read_count).sum()
     }
@@ -166,8 +183,7 @@ impl<'a> WriteSpread<'a> {
     /// Returns whether there were enough reads to show that the writes of `node` reach no other node. If no node's
     /// writes do, every read is a part of the evidence.
     fn has_enough_reads_for(&self, node: usize) -> bool {
-        let has_replication = self.nodes.iter().any(|it| it.reach == Reach::Cluster);
-        let irrelevant_reads = if has_replication { self.nodes[node].read_count } else { 0 };
+        let irrelevant_reads = if self.has_replication() { self.nodes[node].read_count } else { 0 };
         self.total_reads() - irrelevant_reads >= MIN_READS
     }
 
@@ -201,16 +217,13 @@ impl<'a> WriteSpread<'a> {
         finding.to_owned()
     }
 
-    /// Says that no write of `node` has reached another node, and shows a reply that lacks one. Returns `None` if a
-    /// write has, or if no reply shows that.
-    fn describe_lack_of_replication(&self, node: usize, data: Data, registers: &[FinalRegister]) -> Option<String> {
+    /// Describes a reply of another node that lacks a write of `node`. Returns `None` if there is no such reply, or if
+    /// any write of `node` has reached another node.
+    fn missing_write(&self, node: usize, data: Data, registers: &[FinalRegister]) -> Option<String> {
         if self.nodes[node].reach == Reach::Cluster {
             return None;
         }
-        let example =
-            if data == Data::Logs { self.missing_message(node) } else { self.missing_value(node, registers) }?;
-        let name = &self.layout.nodes[node];
-        Some(format!("no value was replicated from {name}, although the challenge requires replication. {example}"))
+        if data == Data::Logs { self.missing_message(node) } else { self.missing_value(node, registers) }
     }
 
     /// Describes the first message that `node` acknowledged, and a final poll on another node, which lacks it.

@@ -1,8 +1,12 @@
 //! Turns the results of a run into the outcomes of checks: the checkers' reports, and the problems that the runner has
 //! recorded.
 
+use std::any::Any;
+
+use gossip_gloomers_checker::check::kafka::KafkaReport;
+use gossip_gloomers_checker::check::kafka::commits::CommitAnomaly;
 use gossip_gloomers_checker::check::stats::StatsReport;
-use gossip_gloomers_checker::check::{CheckReport, Verdict, Violation};
+use gossip_gloomers_checker::check::{AnomalyKind, CheckReport, Verdict, Violation};
 
 use super::check_outcome::{CheckOutcome, NOT_COMPARED, violation};
 use super::check_row::Subject;
@@ -87,29 +91,35 @@ fn describe_never_succeeded(stats: &StatsReport, extended: Option<&ExtendedResul
 fn check_workload_strictly(report: &dyn CheckReport, standard: Standard) -> Vec<CheckOutcome> {
     let Some(strict_verdict) = report.extended_verdict() else { return Vec::new() };
     match strict_verdict {
-        Verdict::False => split_by_standard(&report.extended_violations(), standard),
+        Verdict::False => split_by_standard(report, standard),
         // An undecided strict check is reported only if the workload's main check has nothing to report.
         Verdict::Unknown if report.verdict() == Verdict::True => {
             let why = "the checks that go beyond Maelstrom's could not decide".to_owned();
             vec![CheckOutcome::undecided(Check::Gloomers, "undecided", why)]
         }
-        Verdict::True | Verdict::Unknown => vec![strict_outcome(&[])],
+        Verdict::True | Verdict::Unknown => vec![strict_outcome(report, &[])],
     }
 }
 
-/// Returns the outcome of a strict check with these violations. If the standard counts only some of them, the others
-/// get a second outcome, which becomes a warning.
-fn split_by_standard(violations: &[Violation], standard: Standard) -> Vec<CheckOutcome> {
-    let counts = |violation: &Violation| standard.counts(&strict_outcome(std::slice::from_ref(violation)));
+/// Returns the outcome of a strict check that has failed. If the standard counts only some of the report's violations,
+/// the others get a second outcome, which becomes a warning.
+fn split_by_standard(report: &dyn CheckReport, standard: Standard) -> Vec<CheckOutcome> {
+    let violations = report.extended_violations();
+    let counts = |violation: &Violation| standard.counts(&strict_outcome(report, std::slice::from_ref(violation)));
     let (counted, uncounted): (Vec<_>, Vec<_>) = violations.iter().cloned().partition(counts);
     if counted.is_empty() || uncounted.is_empty() {
-        return vec![strict_outcome(violations)];
+        return vec![strict_outcome(report, &violations)];
     }
-    vec![strict_outcome(&counted), strict_outcome(&uncounted)]
+    vec![strict_outcome(report, &counted), strict_outcome(report, &uncounted)]
 }
 
-fn strict_outcome(violations: &[Violation]) -> CheckOutcome {
-    CheckOutcome::of(Check::Gloomers, violations, &["results.edn", "report.html"])
+/// Returns the outcome of the strict check for some `violations` of a report.
+fn strict_outcome(report: &dyn CheckReport, violations: &[Violation]) -> CheckOutcome {
+    let mut outcome = CheckOutcome::of(Check::Gloomers, violations, &["results.edn", "report.html"]);
+    if outcome.anomalies == [AnomalyKind::Commit(CommitAnomaly::Forgotten)] {
+        outcome.is_mere_lag = (report as &dyn Any).downcast_ref().is_some_and(KafkaReport::are_commits_only_late);
+    }
+    outcome
 }
 
 /// Returns the strict checks that apply to every workload: convergence, muted nodes, malformed replies, unread output,

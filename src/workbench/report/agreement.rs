@@ -54,6 +54,7 @@ fn outcome(check: Check, result: CheckResult) -> CheckOutcome {
         result,
         anomalies: vec![AnomalyKind::Other("anomaly")],
         why: "why".to_owned(),
+        is_mere_lag: false,
         refined_kinds: Vec::new(),
         look_at: Vec::new(),
     }

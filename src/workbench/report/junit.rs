@@ -269,6 +269,7 @@ mod tests {
             look_at: vec!["report.html".into()],
             check,
             anomalies: Vec::new(),
+            is_mere_lag: false,
             refined_kinds: Vec::new(),
         }
     }

@@ -214,6 +214,7 @@ mod tests {
             result: Verdict::False.into(),
             anomalies: vec![AnomalyKind::Other("cycle")],
             why,
+            is_mere_lag: false,
             refined_kinds: Vec::new(),
             look_at: Vec::new(),
         }

@@ -39,6 +39,19 @@ pub struct ForgottenCommit {
     pub offset: i64,
     /// The index of the `poll` that committed it.
     pub poll_index: u64,
+    /// Whether the node is known to have caught up with the commit after the test.
+    pub is_only_late: bool,
+}
+
+/// The committed offset that a node listed for a log after the test.
+#[derive(Debug, Clone, PartialEq)]
+pub struct FinalOffset {
+    /// The index of the node.
+    pub node: usize,
+    /// The key of the log.
+    pub key: Value,
+    /// The offset, if the node listed one.
+    pub listed: Option<i64>,
 }
 
 impl WrongOffset {
@@ -48,14 +61,21 @@ impl WrongOffset {
         if self.forgotten.is_some() { CommitAnomaly::Forgotten } else { CommitAnomaly::Invented }
     }
 
+    pub(super) fn is_only_late(&self) -> bool {
+        self.forgotten.is_some_and(|commit| commit.is_only_late)
+    }
+
     pub(super) fn sentence(&self) -> String {
         let listed = match self.listed {
             Some(offset) => format!("offset {offset}"),
             None => "no offset".to_owned(),
         };
         let objection = match self.forgotten {
-            Some(ForgottenCommit { offset, poll_index }) => {
-                format!("the same node had acknowledged the commit of offset {offset} in operation {poll_index}")
+            Some(ForgottenCommit { offset, poll_index, is_only_late }) => {
+                let sequel = if is_only_late { "; that node caught up later" } else { "" };
+                format!(
+                    "the same node had acknowledged the commit of offset {offset} in operation {poll_index}{sequel}"
+                )
             }
             None => "no client had committed that offset".to_owned(),
         };
@@ -90,8 +110,8 @@ struct Commits {
     restarts: Vec<usize>,
 }
 
-/// Returns the wrong offsets in history order.
-pub(super) fn check(history: &History) -> Vec<WrongOffset> {
+/// Returns the wrong offsets in history order, except that the commits which were only listed late come last.
+pub(super) fn check(history: &History, final_offsets: &[FinalOffset]) -> Vec<WrongOffset> {
     let has_listings = history.client_ops().any(|(_, op)| op.extra(LISTED).is_some());
     if !has_listings {
         return Vec::new();
@@ -104,13 +124,20 @@ pub(super) fn check(history: &History) -> Vec<WrongOffset> {
         if commits.first_unfinished.is_some_and(|unfinished| unfinished < end) {
             break;
         }
-        check_assign(history, &commits, end, &mut wrong);
+        check_assign(history, &commits, final_offsets, end, &mut wrong);
     }
+    wrong.sort_by_key(WrongOffset::is_only_late);
     wrong
 }
 
 /// Adds to `wrong` the invented and forgotten offsets in the `assign` that completed at the history position `end`.
-fn check_assign(history: &History, commits: &Commits, end: usize, wrong: &mut Vec<WrongOffset>) {
+fn check_assign(
+    history: &History,
+    commits: &Commits,
+    final_offsets: &[FinalOffset],
+    end: usize,
+    wrong: &mut Vec<WrongOffset>,
+) {
     let assign = &history.ops()[end];
     let Some(reply) = assign.extra(LISTED) else { return };
     let Some(begin) = history.partner(end) else { return };
@@ -127,7 +154,8 @@ fn check_assign(history: &History, commits: &Commits, end: usize, wrong: &mut Ve
         if listing.is_invented() {
             wrong.push(WrongOffset { key, listed, index: assign.index, forgotten: None });
         } else if is_requested && let Some((offset, poll_position)) = listing.forgotten(&commits.restarts) {
-            let commit = ForgottenCommit { offset, poll_index: history.ops()[poll_position].index };
+            let is_only_late = listing.after_test(&key, final_offsets).is_some_and(|last| last.reflects(offset));
+            let commit = ForgottenCommit { offset, poll_index: history.ops()[poll_position].index, is_only_late };
             wrong.push(WrongOffset { key, listed, index: assign.index, forgotten: Some(commit) });
         }
     }
@@ -212,6 +240,23 @@ struct Listing<'a> {
 }
 
 impl Listing<'_> {
+    /// Returns the entry that the same node listed for `key` after the test, if the node was asked.
+    fn after_test(&self, key: &Value, final_offsets: &[FinalOffset]) -> Option<Self> {
+        let node = usize::try_from(self.node?).ok()?;
+        let last = final_offsets.iter().find(|it| it.node == node && it.key == *key)?;
+        Some(Self { listed: last.listed, begin: usize::MAX, end: usize::MAX, ..*self })
+    }
+
+    /// Returns whether the entry shows an earlier commit of `offset` on its node, or one that may have replaced it.
+    fn reflects(&self, offset: i64) -> bool {
+        if self.listed.is_none() || self.is_invented() {
+            return false;
+        }
+        // A restart could excuse a lower offset, but would not show that the node ever had the commit.
+        let restarts = [];
+        self.offset() >= offset || self.forgotten(&restarts).is_none()
+    }
+
     /// Returns the listed offset, or 0 if the entry may mean that nothing is committed.
     fn offset(&self) -> i64 {
         self.listed.unwrap_or_default().max(0)
@@ -292,7 +337,7 @@ mod tests {
     /// Returns the anomalies in `lines`, with processes 0 and 1 connected to node 0 and process 2 to node 1.
     fn found(lines: &[String]) -> Vec<&'static str> {
         let lines = [&[list(0, 0, "{}"), list(1, 0, "{}"), list(2, 1, "{}")], lines].concat();
-        check(&run(&lines)).iter().map(|wrong| wrong.anomaly().name()).collect()
+        check(&run(&lines), &[]).iter().map(|wrong| wrong.anomaly().name()).collect()
     }
 
     #[test]
@@ -320,6 +365,27 @@ mod tests {
             assert_eq!(found(&[first, second, ":nemesis info kill :all".into(), listed]), [""; 0], "{offsets}");
         }
         assert_eq!(found(&[commit(0, "info", 5), list(1, 0, "{}")]), [""; 0]);
+    }
+
+    #[test]
+    fn a_commit_is_only_late_if_its_node_lists_it_or_a_later_commit_after_the_test() {
+        let history = run(&[
+            list(0, 0, "{}"),
+            commit(0, "ok", 2),
+            commit(0, "ok", 5),
+            list(0, 0, "{}"),
+            commit(0, "ok", 7),
+            commit(0, "ok", 3),
+        ]);
+        let is_late =
+            |node, listed| check(&history, &[FinalOffset { node, key: Value::Int(9), listed }])[0].is_only_late();
+        for listed in [3, 5, 7] {
+            assert!(is_late(0, Some(listed)), "{listed}");
+            assert!(!is_late(1, Some(listed)), "{listed}");
+        }
+        for listed in [None, Some(0), Some(2), Some(8)] {
+            assert!(!is_late(0, listed), "{listed:?}");
+        }
     }
 
     #[test]

@@ -24,6 +24,7 @@ const CUT_SETS: &str = "3c --nemesis-interval 3";
 const COUNTER: &str = "4 --time-limit 1";
 const ONE_LOG: &str = "5a --time-limit 4";
 const LOGS: &str = "5b --rate 500 --time-limit 5";
+const LONG_LOGS: &str = "5b --time-limit 10";
 const ONE_STORE: &str = "6a --rate 200 --time-limit 3";
 const STORES: &str = "6b --rate 100 --time-limit 5";
 const CUT_STORES: &str = "6b-cut --rate 100 --time-limit 2";
@@ -71,6 +72,7 @@ const VIOLATIONS: &[Violation] = &[
     violation("A poll starts", ONE_LOG, Mistake::PollsFromStart, BY_KEY),
     violation("A poll starts", LOGS, Mistake::PollsFromStart, &[OneNode]),
     violation("A node lists the offsets", ONE_LOG, Mistake::ForgetsCommits, BY_KEY),
+    violation("A node lists the offsets", LONG_LOGS, Mistake::ForgetsCommits, EVERY_SCOPE),
     violation("A node lists the offsets", ONE_LOG, Mistake::Invents, BY_KEY),
     violation("A node lists the offsets", LOGS, Mistake::Invents, &[OneNode]),
     violation("The logs are replicated", LOGS, Mistake::KeepsWrites, &[Everywhere]),
@@ -155,6 +157,17 @@ fn assert_caught(violations: &[&Violation]) {
 #[test]
 fn a_solution_that_breaks_a_requirement_fails_the_check_that_the_table_names() {
     assert_caught(&VIOLATIONS.iter().filter(|it| it.test != "3e").collect::<Vec<_>>());
+}
+
+#[test]
+fn a_lack_of_replication_is_claimed_only_if_the_replicas_differ() {
+    for (mistake, finding) in [
+        (Mistake::KeepsWrites, "no value was replicated from n1"),
+        (Mistake::LosesWrites, "no other node ever returned a write of n1"),
+    ] {
+        let failure = run(STORES, mistake, OneNode).failure().expect("the challenge is missed");
+        assert!(failure.description.contains(finding), "{}", failure.description);
+    }
 }
 
 #[test]
