@@ -240,7 +240,10 @@ impl Swarm {
     pub fn notes(&self) -> Vec<String> {
         const SAMPLED_SEEDS: u64 = 100;
         let nemesis = self.faults.clone().unwrap_or_else(|| Fault::STANDARD.to_vec());
-        let mut notes = self.overrides.notes(&TestConfig { nemesis, ..self.overrides.test.clone() });
+        // The generator aims the faults of most tests by itself.
+        let aims_faults =
+            self.overrides.test.aims_faults || (0..SAMPLED_SEEDS).any(|seed| self.config(seed).aims_faults);
+        let mut notes = self.overrides.notes(&TestConfig { nemesis, aims_faults, ..self.overrides.test.clone() });
 
         // Whether a challenge's limits apply depends on the generated test, so a sample of the seeds decides.
         if let Some(challenge) = self.challenge

@@ -536,4 +536,4 @@ fn describe_finished_seeds(swarm: &Swarm, report: &SwarmReport) -> String {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

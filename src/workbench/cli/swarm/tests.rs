@@ -12,7 +12,7 @@ struct CommandLine {
     arguments: SwarmArguments,
 }
 
-fn swarm(line: &str) -> Result<Swarm, Rejection> {
+pub(in crate::cli) fn swarm(line: &str) -> Result<Swarm, Rejection> {
     let (line, _): (CommandLine, _) = parse(line.split_whitespace().map(Into::into))?;
     read(&line.arguments).map(|plan| plan.swarm)
 }
@@ -183,4 +183,22 @@ fn bad_arguments_are_rejected() {
         assert!(matches!(swarm(line), Err(Rejection::Errors(errors)) if errors.len() == 1), "{line}");
     }
     assert!(matches!(swarm("--help"), Err(Rejection::Help(text)) if text.to_string().contains("--first-seed")));
+}
+
+#[test]
+fn an_option_of_aimed_faults_is_called_ineffective_only_if_no_test_uses_it() {
+    for option in ["--kill-mid-write", "--chase-leaders"] {
+        for (others, is_used) in [
+            ("-w lin-kv", true),
+            ("-w lin-kv --nemesis kill,partition", true),
+            ("-w lin-kv --generator classic --aim-faults", true),
+            ("-w lin-kv --generator classic", false),
+            ("-w lin-kv --aim-faults=false", false),
+            ("-w lin-kv --nemesis pause", false),
+            ("--challenge 3c", false),
+        ] {
+            let notes = swarm(&format!("{others} --durable {option}")).expect("valid input").notes();
+            assert_eq!(notes.is_empty(), is_used, "{others} {option}: {notes:?}");
+        }
+    }
 }
