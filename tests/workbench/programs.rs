@@ -28,6 +28,7 @@ mod late_failures;
 mod late_packets;
 mod logging;
 mod named_faults;
+mod old_answers;
 mod option_mixes;
 mod outputs;
 mod overlap;

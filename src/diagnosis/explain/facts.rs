@@ -100,8 +100,8 @@ impl Display for PollExchange {
     }
 }
 
-/// A reply that a node sent without waiting for other nodes: no message sent after the request had reached the node by
-/// the time it replied.
+/// A reply that no other server confirmed: no message sent after the request's arrival had reached the node. The node
+/// may have asked nobody, or have taken an older message for the answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LocalReply {
     pub(super) node: String,
@@ -115,8 +115,8 @@ impl Display for LocalReply {
         let Self { node, request, reply, took_us } = self;
         write!(
             f,
-            "{node} replied {} after the request arrived (messages {request} and {reply}), without waiting for a \
-             message from another server",
+            "{node} replied {} after the request arrived (messages {request} and {reply}), and had received no \
+             message that a server sent in that time",
             duration(*took_us)
         )
     }

@@ -241,8 +241,8 @@ facts! {
         /// Two nodes each assigned the same offset locally, although another send (`forwarded_op`) did involve a second
         /// server.
         TwoOwners { nodes: [String; 2], ops: [u64; 2], forwarded_op: u64 } => format!(
-            "{} and {} each assigned this offset without waiting for another server (operations {} and {}). Other \
-             sends, such as operation {forwarded_op}, did involve another server.",
+            "{} and {} each assigned this offset without a new message from another server (operations {} and {}). \
+             Other sends, such as operation {forwarded_op}, did involve another server.",
             nodes[0], nodes[1], ops[0], ops[1]
         ),
         /// A poll skipped `offset`, whose send was still in progress, and returned the later offset `next`.
@@ -273,9 +273,9 @@ facts! {
 
         // Registers.
 
-        /// A node replied to a read without waiting for another server, after a write on another node.
+        /// A node replied to a read without a newer message from a server, after a write on another node.
         StaleReplica { answer: LocalReply } => format!("{answer}."),
-        /// A node acknowledged a write without waiting for another node.
+        /// A node acknowledged a write without a newer message from a server.
         UnconfirmedWrite { answer: LocalReply } => format!("{answer}."),
         /// An operation failed with a definite error, but the history is linearizable only if it took effect.
         FalseDefiniteError { node: String, f: String, error: String, op: u64 } => format!(
@@ -396,8 +396,8 @@ impl Hint {
             Self::CommitRefused { .. } => "refused commit hid a poll",
             Self::OffsetsTooEarly { .. } => "poll starts before the requested offset",
             Self::OffsetsOutOfOrder { .. } => "offsets out of order",
-            Self::StaleReplica { .. } => "read answered locally",
-            Self::UnconfirmedWrite { .. } => "write acknowledged locally",
+            Self::StaleReplica { .. } => "read not confirmed",
+            Self::UnconfirmedWrite { .. } => "write not confirmed",
             Self::FalseDefiniteError { .. } => "a failed operation would explain the result",
             Self::CasAsReadAndWrite { .. } => "cas is not atomic",
             Self::CasCreatedKey { .. } => "cas succeeded on a missing key",

@@ -81,7 +81,7 @@ fn etcd_is_linearizable_under_faults_except_with_serializable_reads() {
             "--rate 20 --time-limit 20 --nemesis partition --nemesis-interval 4",
             &["--serializable".as_ref()],
         );
-        run.is_some_and(|run| run.reports("read answered locally"))
+        run.is_some_and(|run| run.reports("read not confirmed"))
     };
     assert!((1..=20).any(is_stale));
 }
