@@ -3,7 +3,7 @@
 use gossip_gloomers_checker::check::{Availability, Verdict};
 use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::cluster::warnings::noteworthy;
-use gossip_gloomers_simulator::judge::{Assessment, Check, FailureKind, Judgement, KindSource};
+use gossip_gloomers_simulator::judge::{Assessment, Check, EarlyEnd, FailureKind, Judgement, KindSource};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{
     Outcome, Remark, TestConfig, client_failure, is_flood, is_requested, spinning_host,
@@ -11,8 +11,8 @@ use gossip_gloomers_simulator::runner::{
 use gossip_gloomers_simulator::workload::Data;
 
 use crate::explain::{
-    ClientProgramInfo, DivergedRegister, Evidence, Explanation, ReportLine, RunInfo, StalledMajority, Topic,
-    silent_nodes,
+    ClientProgramInfo, DivergedRegister, Evidence, Explanation, Interruption, ReportLine, RunInfo, StalledMajority,
+    Topic, silent_nodes,
 };
 use crate::findings::{CheckFailure, Findings};
 use crate::locate::{self, BusyThreadSearch, Locations};
@@ -274,6 +274,7 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         has_slow_flood: outcome.extended.slow_flood.is_some(),
         endless_poll: outcome.endless_poll().map(str::to_owned),
         settled_at_ns: outcome.extended.settled_at.and_then(|at| at.as_nanos().try_into().ok()),
+        interruption: interruption(outcome),
         history_end_us: history_end_us(outcome),
         spinning_host: outcome.aborted_by.as_ref().and_then(spinning_host).cloned(),
         stalled_majority: stalled_majority(config, outcome),
@@ -285,6 +286,14 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         violations: locate::assertions::violations(config, outcome),
         fact_violations: outcome.extended.facts.as_ref().map(|facts| facts.violations.clone()).unwrap_or_default(),
     }
+}
+
+fn interruption(outcome: &Outcome) -> Option<Interruption> {
+    if EarlyEnd::of(outcome.aborted_by.as_ref()?) != EarlyEnd::Interrupted {
+        return None;
+    }
+    let is_history_complete = outcome.extended.abort_reason.is_none();
+    Some(if is_history_complete { Interruption::AfterHistory } else { Interruption::DuringHistory })
 }
 
 /// Returns the time at which the history ended, if the records go on to cover the checks after it.

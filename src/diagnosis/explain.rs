@@ -61,7 +61,9 @@ use serde::Serialize;
 pub use crate::evidence::Evidence;
 pub use crate::evidence::faults::{Faults, Outage, OutageKind, PartitionSpan};
 pub use crate::evidence::place::{Place, SOURCE_SEPARATOR};
-pub use crate::evidence::run_info::{ClientProgramInfo, DivergedRegister, LocatedViolation, RunInfo, StalledMajority};
+pub use crate::evidence::run_info::{
+    ClientProgramInfo, DivergedRegister, Interruption, LocatedViolation, RunInfo, StalledMajority,
+};
 pub use assertions::violated_assertions;
 pub use cost::cost;
 pub use crashes::summarize_crashes;
@@ -466,10 +468,22 @@ impl ExplainedAnomalies {
             Some(_) | None => Self::default(),
         };
 
+        anomalies.remove_possible_delays(evidence);
         for explanation in &mut anomalies.explanations {
             add_general_causes(evidence, explanation);
         }
         priority::combine(evidence, anomalies, added)
+    }
+
+    /// Removes the anomalies that a recovery could have undone, if Ctrl-C has prevented that recovery.
+    fn remove_possible_delays(&mut self, evidence: &Evidence<'_>) {
+        let may_be_delay = |it: &Explanation| it.topic.may_be_delay_in(evidence.setting);
+        if self.explanations.iter().any(may_be_delay) {
+            self.decisive -= self.explanations[..self.decisive].iter().filter(|it| may_be_delay(it)).count();
+            self.explanations.retain(|it| !may_be_delay(it));
+            // The anomalies without an explanation may be delays too.
+            self.omitted = 0;
+        }
     }
 
     /// Returns whether a node has crashed, and the report has an anomaly that the crash cannot have caused.

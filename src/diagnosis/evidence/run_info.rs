@@ -52,6 +52,9 @@ pub struct RunInfo {
     /// The time at which a final failure ended the test early, in nanoseconds since the start of the history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settled_at_ns: Option<u64>,
+    /// The part of the test that Ctrl-C ended, if any. Earlier releases did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interruption: Option<Interruption>,
     /// The time at which the history ended, if the records also cover the checks after it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_end_us: Option<i64>,
@@ -84,11 +87,26 @@ pub struct RunInfo {
     pub client_programs: Option<ClientProgramInfo>,
 }
 
+/// The moment at which Ctrl-C ended a test.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Interruption {
+    /// The nodes have had no time to recover.
+    DuringHistory,
+    /// Only the checks that follow the history are incomplete.
+    AfterHistory,
+}
+
 impl RunInfo {
-    /// Returns whether a final failure or a flood ended the test early. Such a run cannot show that something never
-    /// happens, because the next timer might have made it happen.
+    /// Returns whether Ctrl-C ended the test before its history was complete.
+    pub const fn has_interrupted_history(&self) -> bool {
+        matches!(self.interruption, Some(Interruption::DuringHistory))
+    }
+
+    /// Returns whether a final failure, a flood or Ctrl-C ended the test early. Such a run cannot show that something
+    /// never happens, because the next timer might have made it happen.
     pub const fn has_ended_early(&self) -> bool {
-        self.settled_at_ns.is_some() || self.is_flooded
+        self.settled_at_ns.is_some() || self.is_flooded || self.has_interrupted_history()
     }
 
     /// Returns the guarantees of the clients. A journal records only which kind of client the test had.

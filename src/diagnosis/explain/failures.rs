@@ -54,6 +54,8 @@ impl FailedOperations {
             // The rest of the test might have had the missing successes, but could not have undone a malformed reply.
             failed.decisive.retain(|it| it.topic == Topic::MalformedReply);
             failed.refused.clear();
+        } else if evidence.setting.has_interrupted_history() {
+            failed.refused.clear();
         }
         failed
     }

@@ -561,6 +561,7 @@ mod tests {
             models,
             is_total: true,
             requires_current_reads: false,
+            interruption: None,
             spinning_host: None,
             excuses_kills: true,
             tested: "./node".into(),

@@ -67,12 +67,16 @@ fn wrong_elements(report: &SetReport) -> Vec<WrongElement<'_>> {
 /// Explains the first values that have an anomaly, starting with the lost ones.
 pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &SetReport) -> ExplainedAnomalies {
     let mut elements = wrong_elements(report);
+    if evidence.setting.has_interrupted_history() {
+        // These values may only be delayed, and must not crowd out the others.
+        elements.retain(|it| !matches!(it, WrongElement::Lost(_) | WrongElement::Extended(SetAnomaly::Missing, _)));
+    }
     let omitted = elements.len().saturating_sub(MAX_EXPLAINED);
     elements.truncate(MAX_EXPLAINED);
     let mut explanations = explain_elements(evidence, &elements);
 
     // Only the lost values decide the verdict, so they must stay ahead of the others.
-    let decisive = report.lost.len().min(explanations.len());
+    let decisive = elements.partition_point(|it| matches!(it, WrongElement::Lost(_)));
     let (lost, others) = explanations.split_at_mut(decisive);
     move_hinted_first(lost);
     move_hinted_first(others);

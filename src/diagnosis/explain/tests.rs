@@ -138,6 +138,7 @@ impl Run {
             concurrency: NODES.len(),
             models: Vec::new(),
             requires_current_reads: false,
+            interruption: None,
             spinning_host: None,
             excuses_kills: false,
             has_no_disks: false,

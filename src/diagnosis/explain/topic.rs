@@ -1,8 +1,10 @@
 //! The kinds of explanation.
 
 use gossip_gloomers_checker::check::BasicAnomaly;
-use gossip_gloomers_simulator::judge::AnomalyRow;
+use gossip_gloomers_simulator::judge::{AnomalyRow, Disturbance};
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
+
+use super::RunInfo;
 
 /// The kind of an explanation. In JSON, the topic's [name](Self::name) is stored under the key `anomaly`, next to the
 /// topic's fields.
@@ -85,6 +87,14 @@ impl Topic {
     /// Returns whether the explanation is about missing updates, which a stalled node may still hold.
     pub(crate) fn may_follow_stall(self) -> bool {
         matches!(self, Self::WrongSum | Self::Anomaly("lost" | "unseen"))
+    }
+
+    /// Returns whether the run was interrupted, and messages that had yet to arrive could explain the anomaly.
+    pub(super) fn may_be_delay_in(self, run: &RunInfo) -> bool {
+        // Muting, too, only keeps messages from arriving.
+        let may_lack_messages =
+            |row: AnomalyRow| row.may_follow(Disturbance::Abort) || row.may_follow(Disturbance::Muting);
+        run.has_interrupted_history() && self.anomaly_row().is_some_and(may_lack_messages)
     }
 
     /// Returns the rules of the anomaly, if the explanation is about an anomaly of a workload.

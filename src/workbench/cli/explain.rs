@@ -9,7 +9,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::{json, text_file};
-use gossip_gloomers_diagnosis::explain::{Evidence, Explanation, Question, ReportLine};
+use gossip_gloomers_diagnosis::explain::{Evidence, Explanation, Interruption, Question, ReportLine};
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::locate::unreached::{self, UnreachedError};
 use gossip_gloomers_diagnosis::locate::{BusyThreadSearch, Locations};
@@ -100,6 +100,7 @@ pub(super) enum ExplainError {
 struct ExplainedRun {
     /// The name of the program under test, which is empty if it is unknown.
     tested: String,
+    interruption: Option<Interruption>,
     findings: Findings,
 }
 
@@ -173,7 +174,7 @@ impl RunSelection {
 
 /// Prints the explanations for a human reader.
 fn print_text(selection: &RunSelection, explained: &ExplainedRun, output: &mut Output<'_>) -> io::Result<()> {
-    let ExplainedRun { tested, findings } = explained;
+    let ExplainedRun { tested, interruption, findings } = explained;
     if let Some(unfinished) = &selection.unfinished {
         let run = unfinished.display();
         output.print(format_args!("The latest test, {run}, did not finish. Explaining the previous test:"))?;
@@ -181,6 +182,13 @@ fn print_text(selection: &RunSelection, explained: &ExplainedRun, output: &mut O
     }
 
     print_tested(&one_line(tested), output.writer)?;
+    match interruption {
+        Some(Interruption::DuringHistory) => {
+            output.print("The test was interrupted, so a value that a node lacks may only be delayed.")?;
+        }
+        Some(Interruption::AfterHistory) => output.print("The test was interrupted after the end of its history.")?,
+        None => {}
+    }
     if findings.explanations.is_empty() {
         let run = selection.resolved.display();
         output.print(format_args!(
@@ -242,7 +250,7 @@ fn explain_run(arguments: &ExplainArguments, run: &Path) -> Result<ExplainedRun,
         Some(answer) => answer,
         None => explain_failures(arguments, &evidence, &judged_history, folder, activity)?,
     };
-    Ok(ExplainedRun { tested: setting.tested.clone(), findings })
+    Ok(ExplainedRun { tested: setting.tested.clone(), interruption: setting.interruption, findings })
 }
 
 /// Explains all failures of the run in `folder`, with their source lines and their stored cause. Ends `activity`.
@@ -320,7 +328,10 @@ fn all_findings(evidence: &Evidence<'_>, history: &History, folder: &Path) -> Fi
     let report = check_again(evidence, history);
     let results = stored_run::results(folder);
     let mut findings = Findings::all(evidence, Some(&*report), AddedFindings::stored(&results));
-    findings.add_failed_checks(evidence, &stored_run::failed_checks(&results));
+    // The checks of an interrupted test do not count.
+    if evidence.setting.interruption.is_none() {
+        findings.add_failed_checks(evidence, &stored_run::failed_checks(&results));
+    }
     findings
 }
 

@@ -74,6 +74,8 @@ fn assert_cut_short(arguments: &str) {
     assert_eq!(run.result("/gloomers/cut-short"), "interrupted");
     assert!(run.count("/stats/ok-count") > 0);
     assert!(run.file("report.html").expect("read the report").contains("The test ended early"));
+    let explained = run.folder.run("explain").expect_status(0);
+    assert!(explained.contains("The test was interrupted"), "{explained}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ pub(crate) struct Run {
     pub(crate) status: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
-    folder: Folder,
+    pub(crate) folder: Folder,
 }
 
 /// The number of operations that a run needs before a test can conclude anything from it.
