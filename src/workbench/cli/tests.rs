@@ -1,5 +1,8 @@
 //! Runs `gloomers` in-process for unit tests, and checks the commands in the documentation.
 
+mod correct_solutions;
+mod false_alarms;
+mod interruptions;
 mod key_order;
 mod lies;
 mod lying_nodes;

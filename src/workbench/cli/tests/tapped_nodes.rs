@@ -34,17 +34,23 @@ pub(super) fn config(options: &str) -> TestConfig {
 pub(super) fn run<T: Tap>(config: &TestConfig, tap: T) -> (Judgement, T) {
     let tap = Arc::new(Mutex::new(tap));
     let config = TestConfig { subject: tapped_nodes(config, Arc::clone(&tap)), ..config.clone() };
-    let judgement = match execute_until(&config, &HostResources::default(), &mut Unwatched, &|_, _| true) {
-        Ok(outcome) => judge(&outcome, &config, SearchBudget::Steps),
-        Err(error) => Judgement::of_error(&error),
-    };
+    let judgement = run_and_judge(&config);
 
     drop(config);
     let tap = Arc::into_inner(tap).expect("the nodes are gone");
     (judgement, tap.into_inner().expect("the tap did not panic"))
 }
 
-fn tapped_nodes<T: Tap>(config: &TestConfig, tap: Arc<Mutex<T>>) -> NodeSource {
+/// Runs a test on its own nodes until its result is settled.
+pub(super) fn run_and_judge(config: &TestConfig) -> Judgement {
+    match execute_until(config, &HostResources::default(), &mut Unwatched, &|_, _| true) {
+        Ok(outcome) => judge(&outcome, config, SearchBudget::Steps),
+        Err(error) => Judgement::of_error(&error),
+    }
+}
+
+/// Returns the built-in nodes of a test, behind a tap.
+pub(super) fn tapped_nodes<T: Tap>(config: &TestConfig, tap: Arc<Mutex<T>>) -> NodeSource {
     let program = *config.workload.node().expect("the workload has a built-in node");
     NodeSource::engines(move |count, seed, _| {
         let tap = Arc::clone(&tap);

@@ -354,15 +354,15 @@ impl WrongSolution {
     }
 }
 
-fn text(value: &Json) -> String {
+pub(super) fn text(value: &Json) -> String {
     value.as_str().expect("a string").to_owned()
 }
 
-fn items(value: &Json) -> &[Json] {
+pub(super) fn items(value: &Json) -> &[Json] {
     value.as_array().expect("a list")
 }
 
 /// Reads a number, which the key of a log has in a string.
-fn integer(value: &Json) -> i64 {
+pub(super) fn integer(value: &Json) -> i64 {
     value.as_i64().or_else(|| value.as_str()?.parse().ok()).expect("an integer")
 }
