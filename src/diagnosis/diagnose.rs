@@ -6,13 +6,13 @@ use gossip_gloomers_simulator::cluster::warnings::noteworthy;
 use gossip_gloomers_simulator::judge::{Assessment, Check, EarlyEnd, FailureKind, Judgement, KindSource};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{
-    Outcome, Remark, TestConfig, client_failure, is_flood, is_requested, spinning_host,
+    Outcome, RECOVERY, Remark, TestConfig, client_failure, is_flood, is_requested, spinning_host,
 };
 use gossip_gloomers_simulator::workload::Data;
 
 use crate::explain::{
-    ClientProgramInfo, DivergedRegister, Evidence, Explanation, Interruption, ReportLine, RunInfo, StalledMajority,
-    Topic, silent_nodes,
+    ClientProgramInfo, DivergedRegister, Evidence, Explanation, Interruption, ReportLine, RunInfo, Stall,
+    StalledMajority, StalledPeriod, Topic, silent_nodes,
 };
 use crate::findings::{CheckFailure, Findings};
 use crate::locate::{self, BusyThreadSearch, Locations};
@@ -102,7 +102,18 @@ pub enum ReplayPolicy {
 
 impl Diagnosis {
     /// Adds source lines to the findings and the trace of a failed test, and returns them. Ctrl-C cancels the replay.
+    /// A stall that no source line explains then gets its traffic.
     pub fn locate(&mut self, test: &FinishedTest<'_>, replay: ReplayPolicy) -> Locations {
+        let locations = self.add_source_lines(test, replay);
+        let evidence = test.evidence();
+        let has_new_steps = self.findings.show_stall(&evidence);
+        if has_new_steps {
+            self.trace = rows(&ShortTrace::new(&evidence, self.findings.trace_subject()), &evidence, &locations);
+        }
+        locations
+    }
+
+    fn add_source_lines(&mut self, test: &FinishedTest<'_>, replay: ReplayPolicy) -> Locations {
         // A stopped test gets no trace and no replay, even if it has failed.
         if !self.has_failed || test.was_stopped() {
             return Locations::default();
@@ -255,6 +266,10 @@ pub fn explain(test: &FinishedTest<'_>, evidence: &Evidence<'_>, judgement: &Jud
         let failures: Vec<_> =
             assessment.not_passed().map(|it| CheckFailure { name: it.check.name(), reason: it.why.clone() }).collect();
         findings.add_failed_checks(evidence, &failures);
+        // Without `--strict`, a stall only undermines a valid verdict.
+        if let Some(caveat) = assessment.caveat() {
+            findings.stall = Stall::of(caveat.check, &caveat.why);
+        }
     }
     findings
 }
@@ -278,6 +293,7 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         history_end_us: history_end_us(outcome),
         spinning_host: outcome.aborted_by.as_ref().and_then(spinning_host).cloned(),
         stalled_majority: stalled_majority(config, outcome),
+        stalled_period: stalled_period(outcome),
         has_power_loss: config.power_loss,
         tested: config.describe_nodes(),
         client_programs: client_programs(config, outcome),
@@ -308,6 +324,13 @@ fn stalled_majority(config: &TestConfig, outcome: &Outcome) -> Option<StalledMaj
         return None;
     }
     outcome.extended.majority.as_ref().and_then(StalledMajority::from_trial)
+}
+
+fn stalled_period(outcome: &Outcome) -> Option<StalledPeriod> {
+    let traffic = outcome.extended.stall_traffic.clone()?;
+    let healed_at = outcome.requests.fault_free.healed_at();
+    let disturbed_until_us = healed_at.and_then(|healed| (healed + RECOVERY).as_micros().try_into().ok());
+    Some(StalledPeriod { disturbed_until_us, traffic })
 }
 
 fn client_programs(config: &TestConfig, outcome: &Outcome) -> Option<ClientProgramInfo> {

@@ -41,6 +41,7 @@ mod requests;
 mod sets;
 mod sites;
 mod sockets;
+mod stalls;
 mod step_facts;
 mod stuck;
 mod suspicions;
@@ -62,7 +63,7 @@ pub use crate::evidence::Evidence;
 pub use crate::evidence::faults::{Faults, Outage, OutageKind, PartitionSpan};
 pub use crate::evidence::place::{Place, SOURCE_SEPARATOR};
 pub use crate::evidence::run_info::{
-    ClientProgramInfo, DivergedRegister, Interruption, LocatedViolation, RunInfo, StalledMajority,
+    ClientProgramInfo, DivergedRegister, Interruption, LocatedViolation, RunInfo, StalledMajority, StalledPeriod,
 };
 pub use assertions::violated_assertions;
 pub use cost::cost;
@@ -79,6 +80,7 @@ pub use question::{Question, QuestionError};
 pub use reported::violated_facts;
 pub(crate) use requests::may_be_from_follower;
 pub use sites::{NoOrigin, Site, SiteEvent};
+pub(crate) use stalls::Stall;
 pub use step_facts::{BadWrite, StepFact};
 pub(crate) use stuck::shows_lasting_silence;
 pub use stuck::silent_nodes;

@@ -9,7 +9,7 @@ use gossip_gloomers_simulator::judge::{AddedFindings, Check, RequiredBy, Results
 use gossip_gloomers_simulator::network::MessageRecord;
 
 use crate::explain::{
-    Evidence, ExplainedAnomalies, Explanation, Hint, ReportLine, Topic, cost, disagreement, failed_check,
+    Evidence, ExplainedAnomalies, Explanation, Hint, ReportLine, Stall, Topic, cost, disagreement, failed_check,
     may_be_from_follower, shows_lasting_silence, stalled_majority, unusual_events,
 };
 use crate::locate::Locations;
@@ -53,6 +53,8 @@ pub struct Findings {
     /// The number of leading explanations that a short report may show. If any explanations decide the verdict, only
     /// those are counted.
     important: usize,
+    /// The stall whose traffic has yet to be [shown](Self::show_stall).
+    pub(crate) stall: Option<Stall>,
 }
 
 /// A check that did not pass.
@@ -110,11 +112,11 @@ impl Findings {
         Self { explanations: explained.explanations, omitted: explained.omitted, important, ..Self::default() }
     }
 
-    /// Returns every available explanation. A run without anomalies and crashes also gets a summary of its cost.
+    /// Returns every available explanation. A whole run without anomalies and crashes gets a summary of its cost.
     pub fn all(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, added: AddedFindings) -> Self {
         let ExplainedAnomalies { mut explanations, omitted, has_workload_anomalies, .. } =
             ExplainedAnomalies::explain(evidence, report, added);
-        if !has_workload_anomalies && evidence.journal.crashes().is_empty() {
+        if !has_workload_anomalies && evidence.journal.crashes().is_empty() && !evidence.setting.has_ended_early() {
             explanations.extend(cost(evidence));
         }
         Self { omitted, ..Self::from(explanations) }
@@ -175,11 +177,27 @@ impl Findings {
         }
     }
 
+    /// Adds the traffic of a stall to the first finding, and returns whether that has changed. Call this after
+    /// [`Self::add_locations`], because the line on which a request hangs says more.
+    pub fn show_stall(&mut self, evidence: &Evidence<'_>) -> bool {
+        let Some((stall, index)) = self.stall.take().zip(self.first_index()) else { return false };
+        let Some(finding) = stall.with_traffic(evidence, &self.explanations[index]) else { return false };
+        if !finding.steps.starts_with(&self.explanations[index].steps) {
+            // The story leads up to the steps that are gone.
+            self.story = None;
+        }
+        self.explanations[index] = finding;
+        true
+    }
+
     /// Makes sure that the leading explanations account for the checks that did not pass, by adding or moving some.
     pub fn add_failed_checks(&mut self, evidence: &Evidence<'_>, failures: &[CheckFailure<'_>]) {
         if failures.is_empty() {
             return;
         }
+        let stall_of = |check: Check| Stall::of(check, &failures.iter().find(|it| it.name == check.name())?.reason);
+        self.stall = stall_of(Check::Progress).or_else(|| stall_of(Check::Majority));
+
         if let Some(stall) = sole_majority_stall(evidence, failures) {
             // No other check failed, so the other findings are mere warnings.
             self.insert_as_only_important(stall);

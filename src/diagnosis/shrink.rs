@@ -33,6 +33,7 @@ use crate::limits::{Cost, CostedTest, EarlyStop, Limits};
 use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge};
 use crate::workers::IsCanceled;
 use goal::ShrinkGoal;
+pub use goal::finding_of_kind;
 pub use guesses::MAX_GUESSES;
 pub use latency::LatencyThreshold;
 use reproduction::PlanSource;

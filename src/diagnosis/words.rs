@@ -55,6 +55,12 @@ pub struct NodeList {
     is_range: bool,
 }
 
+impl From<Vec<String>> for NodeList {
+    fn from(names: Vec<String>) -> Self {
+        Self { names, is_range: false }
+    }
+}
+
 impl Display for NodeList {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match &self.names[..] {

@@ -331,6 +331,13 @@ impl FloodWatch {
         self.held_for
     }
 
+    /// Returns whether a flood has been found, or an experiment is running or is likely to follow.
+    pub(crate) fn is_examining(&self) -> bool {
+        let is_undecided = self.held_for.is_zero() || self.next_repeats.is_some();
+        let awaits_experiment = is_undecided && self.meter.unexplained_work(1).is_some();
+        awaits_experiment || self.experiment.is_some() || self.found.is_some()
+    }
+
     pub(crate) const fn found(&self) -> Option<&SlowFlood> {
         self.found.as_ref()
     }

@@ -226,6 +226,7 @@ fn run_checkers<'a>(
 fn assess_unfinished(outcome: &Outcome, config: &TestConfig, mode: Mode, results: Results) -> Assessment {
     let mut checks = result_checks::check_all(&results, mode.standard);
     checks.extend(result_checks::joined_messages(outcome, config));
+    checks.extend(challenge::gross_miss(outcome, config));
     if mode.standard != Standard::Maelstrom {
         let contradiction = evidence_checks::contradiction(&results);
         checks.push(CheckOutcome::of(Check::Evidence, contradiction.as_slice(), &["history.txt"]));

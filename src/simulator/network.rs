@@ -25,6 +25,7 @@ mod packet_faults;
 mod restart;
 mod selection;
 mod socket_links;
+mod summary;
 mod timestamps;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -46,6 +47,7 @@ use node_lines::MutedOutput;
 use old_copies::OldCopies;
 use output::{Copies, Written};
 use smallvec::SmallVec;
+use summary::TrafficSummary;
 
 use crate::network::jitter::{Delays, OutputReader, stream};
 pub use client_programs::MAX_CLIENT_PROGRAMS;
@@ -67,6 +69,7 @@ pub use message_faults::FaultCounts;
 pub use node_lines::{Muted, TrailingText};
 pub use selection::Selection;
 pub use socket_links::SocketLinks;
+pub use summary::{PeriodTraffic, QuotedMessage, RecurringMessages, RepeatedMessage, SilentNodes};
 pub(crate) use timestamps::micros;
 
 /// A message in flight.
@@ -216,6 +219,7 @@ pub struct Network {
     unread: Vec<TrailingText>,
     pub(crate) init_replies: InitReplies,
     counts: Counts,
+    pub(crate) summary: TrafficSummary,
     /// The message journal, or `None` after [`Network::take_journal`].
     journal: Option<Journal>,
     /// The long integer lists that nodes have printed, cached so that only new elements need to be parsed.
@@ -248,6 +252,7 @@ impl Network {
             unread: Vec::new(),
             init_replies: InitReplies::default(),
             counts: Counts::default(),
+            summary: TrafficSummary::default(),
             journal: Some(Journal::default()),
             lists: ListCache::default(),
             log: Vec::new(),
@@ -371,6 +376,7 @@ impl Network {
     /// Counts, logs and records a message that was just sent. Returns its slot if the journal has recorded it.
     fn record_sent(&mut self, message: &Message, body_without_list: Rc<str>, has_client: bool) -> Option<Slot> {
         count_sent(&mut self.counts, has_client);
+        self.summary.on_sent(message);
         if self.logged.sent {
             self.log.push(log_line(":send", message));
         }
@@ -493,6 +499,7 @@ impl Network {
         assert!(message.sent <= now, "message {} was delivered before it was sent", message.id);
         self.settle(message.slot, now, Fate::Delivered);
         count_received(&mut self.counts, touches_client(&message.src, &message.dest));
+        self.summary.on_received(message, now);
         if self.logged.received {
             self.log.push(log_line(":recv", message));
         }

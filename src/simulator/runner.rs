@@ -31,6 +31,8 @@ mod redirects;
 mod scenario_player;
 mod second_cpu;
 mod slow_flood;
+mod stall_traffic;
+mod storm;
 mod subject;
 mod teardown;
 mod throughput;
@@ -51,6 +53,7 @@ use crate::faults::Injector;
 use crate::faults::ledger::FaultLedger;
 use crate::generator::{Generator, Invocation, RandomGenerator, ReadBack, Threads};
 use crate::nemesis::{AimedNemesis, Fault, Nemesis, NemesisAction};
+use crate::network::PeriodTraffic;
 use crate::network::jitter::stream;
 use crate::scenario::ScenarioAction;
 use crate::testbed::Testbed;
@@ -74,6 +77,8 @@ pub(crate) use checkpoints::{Referee, Ruling};
 pub use convergence::{Convergence, Divergence, FinalRegister};
 pub use majority::{MajorityResult, MajorityTrial};
 pub use outcome::{ExtendedResults, NoVerdict, Outcome};
+use storm::RealStart;
+pub use storm::{MessageLoad, StormNote};
 pub use subject::{HostResources, virtual_time_obstacle};
 pub use throughput::{Shortfall, Throughput};
 
@@ -243,6 +248,9 @@ struct Test<'a> {
     /// Whether a flood ended the main phase before the time limit.
     is_shortened: bool,
     throughput: Throughput,
+    real_start: RealStart,
+    /// See [`ExtendedResults::stall_traffic`].
+    stall_traffic: Option<PeriodTraffic>,
 }
 
 impl<'a> Test<'a> {
@@ -269,6 +277,8 @@ impl<'a> Test<'a> {
             scenario: ScenarioPlayer::new(config),
             is_shortened: false,
             throughput: Throughput::of(config),
+            real_start: RealStart::now(),
+            stall_traffic: None,
         }
     }
 
@@ -298,6 +308,7 @@ impl<'a> Test<'a> {
         };
 
         let is_finished = matches!(end, HistoryEnd::Finished);
+        self.end_traffic_period_of_history();
         let mut outcome = self.close(end);
         if is_finished && outcome.crashes.is_empty() && !self.config.skips_post_checks {
             self.run_post_checks(&mut outcome);
@@ -306,6 +317,10 @@ impl<'a> Test<'a> {
 
         // These records also cover the checks after the history.
         outcome.extended.majority = self.majority.take();
+        outcome.extended.stall_traffic = self.stall_traffic.take();
+        if outcome.aborted_by.as_ref().is_some_and(is_requested) {
+            outcome.extended.remarks.extend(self.storm().map(|storm| Remark::Reported(storm.to_string())));
+        }
         outcome.extended.first_cut_at = self.first_cut_at;
         outcome.requests = std::mem::take(&mut self.testbed.log);
         outcome.work = self.testbed.router.work();
@@ -447,6 +462,7 @@ impl<'a> Test<'a> {
     /// Frees the thread of an invocation that has completed, and records the completion.
     fn complete(&mut self, Completion { thread, op, result }: Completion) {
         self.threads.end(thread);
+        self.restart_traffic_period_after_fault();
         self.redirects.on_completion(thread, result, |refused| self.generator.repeat(refused));
         if let Some(op) = op {
             self.generator.on_completion(thread, &op);
@@ -502,6 +518,7 @@ impl<'a> Test<'a> {
     /// numbers with and without them.
     fn turn(&mut self, until: Option<Time>) -> Result<(), TestError> {
         loop {
+            self.note_storm();
             self.pass_checkpoint()?;
             self.stop_at_late_crash()?;
 

@@ -7,6 +7,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_simulator::cluster::assertions::Violation;
 use gossip_gloomers_simulator::cluster::facts::FactViolation;
 use gossip_gloomers_simulator::cluster::spinning::SpinningHost;
+use gossip_gloomers_simulator::network::PeriodTraffic;
 use gossip_gloomers_simulator::runner::{
     ClientFailure, Convergence, Divergence, Guarantees, MajorityResult, MajorityTrial, MalformedReply,
 };
@@ -64,6 +65,9 @@ pub struct RunInfo {
     /// The trial in which a majority had to serve, and did not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stalled_majority: Option<StalledMajority>,
+    /// The fault-free period at whose end requests still failed. Earlier releases did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stalled_period: Option<StalledPeriod>,
     /// Whether each kill simulated a power failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_power_loss: bool,
@@ -146,6 +150,14 @@ pub struct ClientProgramInfo {
     pub failure: Option<ClientFailure>,
 }
 
+/// A period without faults, at whose end requests still failed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StalledPeriod {
+    /// The time until which a fault may explain a failed request, if there was a fault.
+    pub disturbed_until_us: Option<i64>,
+    pub traffic: PeriodTraffic,
+}
+
 /// A trial in which the majority did not serve.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StalledMajority {
@@ -155,13 +167,17 @@ pub struct StalledMajority {
     pub operations: Range<u64>,
     /// Whether the majority served writes, so that it lacks only reads.
     pub has_written: bool,
+    /// What the majority sent. Earlier releases did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<PeriodTraffic>,
 }
 
 impl StalledMajority {
     /// Returns `None` unless the trial stalled.
     pub fn from_trial(trial: &MajorityTrial) -> Option<Self> {
         let MajorityResult::Stalled { has_written, .. } = trial.result else { return None };
-        Some(Self { minority: trial.minority.clone(), operations: trial.operations.clone(), has_written })
+        let MajorityTrial { minority, operations, traffic, .. } = trial.clone();
+        Some(Self { minority, operations, has_written, traffic })
     }
 }
 

@@ -554,6 +554,7 @@ mod tests {
             settled_at_ns: None,
             history_end_us: None,
             stalled_majority: None,
+            stalled_period: None,
             has_power_loss: false,
             workload,
             nodes,

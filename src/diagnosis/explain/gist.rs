@@ -13,7 +13,7 @@ const MAX_SITES: usize = 3;
 pub struct SplitExplanation {
     /// Everything that the gist does not have in full.
     pub details: Explanation,
-    /// The title, the first hint, the node's error, the main sites and the unusual events.
+    /// The title, the first hint, the node's error, a stall's traffic, the main sites and the unusual events.
     pub gist: Explanation,
 }
 
@@ -158,14 +158,31 @@ impl Explanation {
         let mut details = self.without_repetitions();
         let mut gist = details.take_lead();
         gist.steps.extend(self.error_remark());
-        gist.sites = self.main_sites();
-        gist.events.clone_from(&self.events);
-        gist.shorten_until(fits);
+        let traffic: Vec<_> = details.steps.iter().filter(|step| step.shows_traffic()).cloned().collect();
+        if traffic.is_empty() {
+            gist.sites = self.main_sites();
+            gist.events.clone_from(&self.events);
+            gist.shorten_until(fits);
+        } else {
+            gist.add_traffic(&traffic, fits);
+            if gist.steps.ends_with(&traffic) {
+                details.steps.retain(|step| !step.shows_traffic());
+            }
+        }
 
         // The details keep the sites and events for which the gist has no room. Shortening drops events from the end.
         details.remove_sites(|site| gist.sites.contains(site));
         details.events.drain(..gist.events.len());
         SplitExplanation { details, gist }
+    }
+
+    /// Adds the heading and the first row of a stall's `traffic`, and further rows for as long as the gist `fits`.
+    fn add_traffic(&mut self, traffic: &[ExplanationStep], fits: impl Fn(&Self) -> bool) {
+        let min_steps = self.steps.len() + 2;
+        self.steps.extend_from_slice(traffic);
+        while self.steps.len() > min_steps && !fits(self) {
+            self.steps.pop();
+        }
     }
 
     /// Moves the leading hints and the main step, without its sites, into a new explanation with the same title.

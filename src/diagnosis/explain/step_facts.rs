@@ -3,6 +3,7 @@
 use gossip_gloomers_simulator::cluster::facts::FactReport;
 use gossip_gloomers_simulator::cluster::{DiskFault, disk_fault_effect};
 use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::network::QuotedMessage;
 use serde::Serialize;
 
 use crate::explain::facts::{
@@ -119,6 +120,27 @@ facts! {
             let meaning = if has_info { " (info: outcome unknown)" } else { "" };
             let counts = counts.iter().map(|OutcomeCount { f, outcome, count }| format!("{count} × {f} {outcome}"));
             format!("Client operations on {node}: {}{meaning}.", counts.collect::<Vec<_>>().join(", "))
+        },
+
+        // The traffic of a stall.
+
+        /// The period that proved a stall. It had no fault, except that the nodes in `cut_off` were unreachable.
+        StalledPeriod { from_us: i64, to_us: i64, cut_off: Vec<String> } => {
+            let faults = if cut_off.is_empty() { "no fault".to_owned() } else { format!("{} cut off", list(cut_off)) };
+            format!("Server messages by type, {} to {}, with {faults}:", seconds(*from_us), seconds(*to_us))
+        },
+        /// The messages of one type that servers kept sending in that period.
+        KeptSending { senders: NodeList, receivers: NodeList, count: usize, last: QuotedMessage } => {
+            let receivers = if senders == receivers { "each other".to_owned() } else { receivers.to_string() };
+            format!("{senders} sent {} to {receivers}, last: {}", counted(*count, "message"), last.body)
+        },
+        /// The nodes sent nothing to a server between this message and the end of that period.
+        FellSilent { nodes: NodeList, last: QuotedMessage } => {
+            format!("{nodes} went silent after this message from {} to {}: {}", last.src, last.dest, last.body)
+        },
+        /// The first message from a server that a node received after it had fallen silent.
+        InputAfterSilence { input: QuotedMessage } => {
+            format!("{}'s next input, from {}: {}", input.dest, input.src, input.body)
         },
 
         // The path of a value.

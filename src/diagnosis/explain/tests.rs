@@ -132,6 +132,7 @@ impl Run {
             settled_at_ns: self.settled_at_ns,
             history_end_us: None,
             stalled_majority: None,
+            stalled_period: None,
             has_power_loss: false,
             workload: WorkloadKind::Broadcast,
             nodes,

@@ -50,10 +50,13 @@ impl ReportLine {
 impl Explanation {
     /// Adds a step for each row of a story that the explanation does not cite.
     pub fn add_story(&mut self, story: &Story) {
+        // A stall's traffic is not in the order of time, and stays together at the end.
+        let traffic: Vec<_> = self.steps.extract_if(.., |step| step.shows_traffic()).collect();
         for row in story.rows.iter().filter(|row| !row.is_cited) {
             self.steps.push(ExplanationStep::remark(row.text.clone()).at(row.time_us).with_messages(row.message));
         }
         super::sort_by_time(&mut self.steps);
+        self.steps.extend(traffic);
     }
 
     /// Returns whether the title introduces the first step, so that no event or site may come between them.
@@ -97,15 +100,16 @@ impl Explanation {
     /// Returns the title, the hints (first, because they are the most useful), the steps, the listing and the command.
     ///
     /// The title, hints and steps take at most `max_lines` lines, which must be at least three. The places in
-    /// the source code and the unusual events do not count.
+    /// the source code, the unusual events and a stall's traffic do not count.
     #[must_use]
     pub fn lines(&self, max_lines: usize) -> Vec<ReportLine> {
         let steps = self.steps_with_events();
         let steps_added_for_events = steps.len() - self.steps.len();
 
         let mut entries = self.title_and_hints();
-        entries.extend(step_entries(steps.iter().filter(|step| !self.is_in_hint(step))));
+        entries.extend(step_entries(steps.iter().filter(|step| !self.is_in_hint(step) && !step.shows_traffic())));
         omit_middle(&mut entries, max_lines.saturating_add(steps_added_for_events));
+        entries.extend(step_entries(steps.iter().filter(|step| step.shows_traffic())));
 
         let mut lines = expand_sites(entries);
         lines.extend(self.closing_lines());

@@ -7,7 +7,7 @@ use gossip_gloomers_simulator::judge::{Check, Failure, FailureKind, Judgement, K
 use gossip_gloomers_simulator::runner::Outcome;
 
 use crate::diagnose::{FinishedTest, explain};
-use crate::explain::{Explanation, Hint, ObservedSymptom, Topic, failed_check, stalled_majority};
+use crate::explain::{Explanation, Hint, ObservedSymptom, Stall, Topic, failed_check, stalled_majority};
 
 /// The failure that a search preserves. The judge's kind decides whether another run has it. One kind can come from
 /// several bugs, so the explanation must stay the same too.
@@ -112,6 +112,17 @@ impl ShrinkGoal {
         let lacks_successes = self.kind.is_of(&[Check::Evidence]) && self.topic.is_unsuccessful();
         !self.is_undecided && (self.kind.is_of(&[Check::Stats]) || lacks_successes)
     }
+}
+
+/// Explains one kind of failure of a run, without source lines. Returns `None` if the run does not have it, or if it is
+/// judged over the whole run, so that its description says all that is known.
+pub fn finding_of_kind(test: &FinishedTest<'_>, judgement: &Judgement, kind: &FailureKind) -> Option<Explanation> {
+    let failure = kind.find(&test.outcome, judgement)?;
+    let (_, finding) = ShrinkGoal::from_run(test, judgement, Some(kind))?;
+    let KindSource::Check(check) = kind.source() else { return Some(finding) };
+    let with_traffic =
+        Stall::of(check, &failure.description).and_then(|it| it.with_traffic(&test.evidence(), &finding));
+    Some(with_traffic.unwrap_or(finding))
 }
 
 /// Returns the kind of failure that best matches the `leading` explanation of a report: the kind that it names, or else

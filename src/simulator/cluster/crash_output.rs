@@ -55,6 +55,18 @@ pub fn excerpt(lines: &[String]) -> Vec<String> {
     shown
 }
 
+/// Like [`excerpt`], but with the last few lines if there is no stack trace. A warning often precedes its error.
+#[must_use]
+pub fn excerpt_with_context(lines: &[String]) -> Vec<String> {
+    const CONTEXT_LINES: usize = 3;
+
+    if TraceParser::last_in(lines).is_some_and(|trace| trace.explains_exit()) {
+        return excerpt(lines);
+    }
+    let nonempty: Vec<_> = lines.iter().filter(|line| !line.trim().is_empty()).collect();
+    nonempty[nonempty.len().saturating_sub(CONTEXT_LINES)..].iter().map(|line| shortened(line)).collect()
+}
+
 /// Like [`excerpt`], without the frame of an installed package that the user's code has called.
 fn own_excerpt(lines: &[String]) -> Vec<String> {
     if let Some(trace) = TraceParser::last_in(lines).filter(Trace::explains_exit) {

@@ -25,6 +25,8 @@ pub struct AnomalyRow {
     pub allowed_because: Option<&'static str>,
     /// Whether the anomaly is only a warning in a plan without the rules of a challenge.
     pub is_allowed_in_plan: bool,
+    /// Whether the anomaly is a cycle, which the strict check of registers finds in an order that it has guessed.
+    pub is_cycle: bool,
     /// The requirement of a challenge that the anomaly breaks, if Maelstrom does not check it.
     pub requirement: Option<&'static str>,
     /// The events after which correct nodes can show the anomaly too.
@@ -173,7 +175,7 @@ impl AnomalyRow {
                 | T::StrongSessionSerializableCycle
                 | T::StrongSessionSiCycle
                 | T::StrongSiCycle,
-            ) => row("transactions or versions form a cycle", FinalUnlessStrict).allowed(
+            ) => Self { is_cycle: true, ..row("transactions or versions form a cycle", FinalUnlessStrict) }.allowed(
                 "The strict check assumes that a client sees a key's versions in order. Challenge 6 does not require \
                  that.",
             ),
@@ -240,6 +242,7 @@ const fn row(summary: &'static str, finality: AnomalyFinality) -> AnomalyRow {
         finality,
         allowed_because: None,
         is_allowed_in_plan: false,
+        is_cycle: false,
         requirement: None,
         disturbances: &[],
     }

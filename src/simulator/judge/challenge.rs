@@ -7,11 +7,14 @@ use super::discount::has_kills;
 use super::metrics::Metrics;
 use super::{Check, CheckOutcome, CheckResult, Excuse, Mode, Results, replication};
 use crate::config::ChallengeLimits;
-use crate::runner::{LatenessMs, Outcome, TestConfig};
+use crate::runner::{LatenessMs, MessageLoad, Outcome, TestConfig};
 use crate::workload::Data;
 
 /// The links that a value crosses from and to a client, which have no latency.
 const CLIENT_LINKS: f64 = 2.0;
+
+/// The anomaly of too many messages per operation.
+const MESSAGES: &str = "messages";
 
 /// A metric that a challenge limits.
 struct LimitedMetric {
@@ -40,13 +43,37 @@ pub(super) fn checks(outcome: &Outcome, config: &TestConfig, mode: Mode, results
     }
     if let Some(published) = &config.limits {
         let lateness = if mode.is_virtual { LatenessMs::default() } else { outcome.extended.lateness.in_ms() };
-        checks.push(check_limits(published, &Metrics::of(results), config.latency.mean_ms, lateness));
+        let limits = check_limits(published, &Metrics::of(results), config.latency.mean_ms, lateness);
+        checks.push(with_most_repeated(limits, outcome));
     }
     let must_replicate = matches!(config.workload.descriptor().data, Data::Logs | Data::Versions);
     if must_replicate && config.guarantees().obeys_generator {
         checks.push(replication::check(outcome, config));
     }
     checks
+}
+
+/// Returns the failed `Limits` check of an unfinished run that has already sent far too many messages.
+pub(super) fn gross_miss(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutcome> {
+    let MessageLoad { messages, operations } = outcome.extended.gross_miss?;
+    let ChallengeLimits { challenge, msgs_per_op, .. } = config.limits.as_ref()?;
+    let sentence = format!(
+        "{} server messages per operation so far, but challenge {challenge} requires less than {msgs_per_op}, and \
+         {messages} messages are too many for the whole test",
+        messages / operations
+    );
+    let limits = CheckOutcome::of(Check::Limits, &[violation(MESSAGES, sentence)], &["report.html"]);
+    Some(with_most_repeated(limits, outcome))
+}
+
+/// Names the message that was sent most often, if the limit on messages was missed.
+fn with_most_repeated(mut limits: CheckOutcome, outcome: &Outcome) -> CheckOutcome {
+    if limits.anomaly_names().contains(&MESSAGES)
+        && let Some(message) = &outcome.extended.most_repeated
+    {
+        limits.why = format!("{}; {message}", limits.why);
+    }
+    limits
 }
 
 /// Returns the `Limits` check, which fails if any metric reaches its limit.
@@ -93,7 +120,7 @@ fn limited_metrics(
     let max_links = |limit_ms: u32| (f64::from(limit_ms) / latency_ms.max(1) as f64).floor() + CLIENT_LINKS;
     [
         LimitedMetric {
-            anomaly: "messages",
+            anomaly: MESSAGES,
             unit: "messages per operation",
             measured: metrics.msgs_per_op,
             limit: limits.msgs_per_op.into(),

@@ -75,6 +75,8 @@ pub enum Finality {
     Provisional,
     /// No later event can undo a failure, which may therefore end the run.
     Final,
+    /// Before its end, a run fails the check only for a miss that is certain and gross.
+    IfGross,
     /// The [row of each anomaly](super::AnomalyRow) decides.
     PerAnomaly,
     /// A failure stays, but the check is made only once the run has ended.

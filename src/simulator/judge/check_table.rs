@@ -195,7 +195,7 @@ checks! {
         caveat: None,
         rank: 11,
         hides_failures: false,
-        finality: Finality::Provisional,
+        finality: Finality::IfGross,
         needs: &[Service, CorrectData, IdleMachine, WholeRun],
         breaks: &[],
     },
@@ -480,7 +480,7 @@ impl Check {
     pub fn is_final(self, anomaly: AnomalyKind) -> bool {
         match self.row().finality {
             Finality::Provisional => false,
-            Finality::Final | Finality::Unwatched => true,
+            Finality::Final | Finality::IfGross | Finality::Unwatched => true,
             Finality::PerAnomaly => match AnomalyRow::of(anomaly).finality {
                 AnomalyFinality::Provisional => false,
                 AnomalyFinality::Final => true,

@@ -46,6 +46,8 @@ pub struct Header {
     pub kind: Option<Rc<str>>,
     pub msg_id: Option<RequestId>,
     pub in_reply_to: Option<RequestId>,
+    /// Whether the body has any other field.
+    pub has_payload: bool,
     /// A hash of the body without its two IDs, which a message shares with its retransmissions. A long list counts
     /// only with its length.
     pub fingerprint: u64,
@@ -63,7 +65,10 @@ impl Header {
                 "msg_id" => header.msg_id = RequestId::parse(value.get()),
                 "in_reply_to" => header.in_reply_to = RequestId::parse(value.get()),
                 "type" => header.kind = string(value).map(Rc::from),
-                _ => (key, value.get()).hash(&mut hasher),
+                _ => {
+                    header.has_payload = true;
+                    (key, value.get()).hash(&mut hasher);
+                }
             }
         }
 

@@ -32,6 +32,11 @@ pub struct EmbeddedList {
 }
 
 impl EmbeddedList {
+    /// Returns the text of this list in the `body` that has it.
+    pub(super) fn text<'a>(&self, body: &'a str) -> &'a str {
+        &body[self.at..self.at + self.length]
+    }
+
     /// Returns `body` with this list replaced by an empty one.
     pub fn elide(&self, body: &str) -> String {
         with_empty_list(body, self.at, self.length)

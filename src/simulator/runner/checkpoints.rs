@@ -1,8 +1,8 @@
 //! The checkpoints of a running test, at which a referee sees the run so far and may end it.
 //!
-//! A checkpoint follows each crash, muted node and violated fact or assertion, the first malformed reply, and a
-//! confirmed flood. Checking the history costs more, so it gets only a small share of the run's work. In virtual time
-//! that work is counted, so a seed always ends at the same point.
+//! A checkpoint follows each crash, muted node and violated fact or assertion, the first malformed reply, a confirmed
+//! flood and a gross miss of a limit. Checking the history costs more, so it gets only a small share of the run's work.
+//! In virtual time that work is counted, so a seed always ends at the same point.
 
 use gossip_gloomers_runtime::time::Duration;
 
@@ -122,7 +122,8 @@ impl Test<'_> {
         }
 
         let ends_main_phase = self.checkpoints.note_main_phase(recorder.main_phase_end().is_some());
-        let has_incident = self.checkpoints.note_incidents(self.testbed.count_incidents(), ends_main_phase);
+        let incidents = self.testbed.count_incidents() + usize::from(self.gross_miss().is_some());
+        let has_incident = self.checkpoints.note_incidents(incidents, ends_main_phase);
         let checks_history = self.schedule_history_check(ends_main_phase);
         if !has_incident && !checks_history {
             return Ok(());
@@ -190,6 +191,7 @@ impl Test<'_> {
 
     /// Returns an outcome without a history, and with only the records that final findings need.
     fn outcome_so_far(&mut self) -> Outcome {
+        let gross_miss = self.gross_miss();
         let testbed = &mut self.testbed;
         let mut outcome = Outcome { work: testbed.router.work(), ..Outcome::default() };
         if testbed.router.crash_count() > 0 {
@@ -202,6 +204,7 @@ impl Test<'_> {
         extended.muted = testbed.router.muted().to_vec();
         extended.errors.malformed_reply = testbed.recorder.malformed_reply().cloned();
         extended.slow_flood = testbed.router.confirmed_flood().cloned();
+        extended.gross_miss = gross_miss;
         extended.sent = self.scenario.sent_bodies().to_vec();
 
         if let Some(facts) = testbed.facts() {

@@ -48,6 +48,7 @@ impl Test<'_> {
         }
         self.recover_for_check()?;
 
+        self.begin_traffic_period();
         self.generator.begin_fault_free_period(self.operation_interval());
         let data = self.config.workload.descriptor().data;
         for _ in 0..MAX_BATCHES {
@@ -58,6 +59,7 @@ impl Test<'_> {
                 break;
             }
         }
+        self.end_traffic_period();
         Ok(())
     }
 

@@ -13,6 +13,7 @@ use rand::seq::index;
 
 use super::{RequestRecord, RequestResult, Test, TestError};
 use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction};
+use crate::network::PeriodTraffic;
 use crate::network::jitter::stream;
 
 /// The ID of the random stream that chooses the minority.
@@ -46,6 +47,8 @@ pub struct MajorityTrial {
     pub operations: Range<u64>,
     /// The earlier minorities, without each of which the majority served.
     pub earlier: Vec<Vec<String>>,
+    /// What the majority sent during the trial, if it stalled.
+    pub traffic: Option<PeriodTraffic>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,6 +147,7 @@ impl Test<'_> {
         let first_operation = self.testbed.recorder.next_index();
         self.injector.inject(&mut self.testbed, isolate(minority, self.config.nodes.len()))?;
 
+        self.begin_traffic_period();
         let result = self.ask_majority(minority)?;
         self.record_trial(minority, result, first_operation..self.testbed.recorder.next_index());
 
@@ -181,7 +185,9 @@ impl Test<'_> {
             earlier.push(previous.minority);
         }
         let names = minority.iter().map(|node| self.config.nodes[*node].clone()).collect();
-        self.majority = Some(MajorityTrial { minority: names, result, operations, earlier });
+        let traffic =
+            if matches!(result, MajorityResult::Stalled { .. }) { self.period_traffic(minority) } else { None };
+        self.majority = Some(MajorityTrial { minority: names, result, operations, earlier, traffic });
     }
 }
 

@@ -5,6 +5,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 
+use super::MessageLoad;
 use super::{
     Convergence, Crash, EffectiveFault, FinalRegister, Guarantees, Lateness, MajorityTrial, MissedStep,
     OperationErrors, Recording, Remark, RequestLog, StaleReader, TestError, Throughput,
@@ -14,7 +15,7 @@ use crate::cluster::crash_output::DataRace;
 use crate::cluster::facts::Facts;
 use crate::cluster::{HostBacklog, Threads};
 use crate::flood::SlowFlood;
-use crate::network::{Counts, DeliveryMode, Journal, Muted, TrailingText};
+use crate::network::{Counts, DeliveryMode, Journal, Muted, PeriodTraffic, RepeatedMessage, TrailingText};
 
 /// The data recorded by a test that ran to completion or was aborted midway.
 #[derive(Debug, Default)]
@@ -132,6 +133,12 @@ pub struct ExtendedResults {
     pub no_verdict: Option<NoVerdict>,
     /// The result of cutting a minority off; `None` if the test did not try that.
     pub majority: Option<MajorityTrial>,
+    /// What the servers sent during the fault-free period, if requests still failed at its end.
+    pub stall_traffic: Option<PeriodTraffic>,
+    /// The message that the servers sent most often during the history.
+    pub most_repeated: Option<RepeatedMessage>,
+    /// The load of a test that ended early, if it had already missed a challenge's limit on messages by far.
+    pub gross_miss: Option<MessageLoad>,
     /// When the first minority was cut off, even if a crash ended that trial.
     pub first_cut_at: Option<Duration>,
     /// The first node that answered `init` twice without being muted for it.

@@ -59,6 +59,7 @@ impl Test<'_> {
             errors: records.errors,
             stale_readers: records.stale_readers,
             repeated_init_ok: records.repeated_init_ok,
+            most_repeated: self.testbed.router.network.summary.most_repeated(),
             remarks: records.remarks,
             ..ExtendedResults::default()
         };
@@ -103,6 +104,7 @@ impl Test<'_> {
     /// Records that a final failure has ended the test, and fills in what the skipped phases would have recorded.
     fn mark_settled(&mut self, outcome: &mut Outcome) {
         outcome.extended.settled_at = Some(outcome.recording.closed_at);
+        outcome.extended.gross_miss = self.gross_miss();
         outcome.extended.throughput.is_settled = true;
         outcome.extended.slow_flood = self.testbed.router.confirmed_flood().cloned();
         if outcome.recording.main_phase_end.is_none() {

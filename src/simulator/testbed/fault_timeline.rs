@@ -94,6 +94,11 @@ impl FaultTimeline {
         period_start.is_none_or(|start| start + margin <= span.start)
     }
 
+    /// Returns when all faults were last healed, or `None` if there has been none.
+    pub const fn healed_at(&self) -> Option<Duration> {
+        self.healed
+    }
+
     /// Returns whether any fault has been injected.
     pub const fn had_faults(&self) -> bool {
         !self.past.is_empty()

@@ -21,6 +21,8 @@ pub(crate) struct Recorder {
     later_ops: Vec<Op>,
     /// The number of operations so far, including `later_ops`.
     count: u64,
+    /// The number of those that are invocations of clients.
+    pub(crate) invocations: usize,
 }
 
 impl Recorder {
@@ -29,6 +31,7 @@ impl Recorder {
         let time = i64::try_from(elapsed.as_nanos()).unwrap_or(i64::MAX);
         let op = Op { index: self.count, time, ..op };
         self.count += 1;
+        self.invocations += usize::from(op.is_invocation());
 
         if self.closed {
             self.later_ops.push(op);

@@ -264,6 +264,7 @@ fn explain_failures(
     let mut findings = all_findings(evidence, history, folder);
     let locations = source_locations(arguments, evidence, &findings, folder)?;
     findings.add_locations(evidence, &locations);
+    findings.show_stall(evidence);
 
     // The minimal test shows its own progress.
     drop(activity);

@@ -123,10 +123,12 @@ pub(super) fn failed_checks(results: &Json) -> Vec<CheckFailure<'_>> {
 /// Returns the sections of a run's [`results`] that are not valid. The `gloomers` section is skipped, because
 /// [`strict_findings`] lists its failures one by one.
 fn failed_sections(results: &Json) -> Vec<CheckFailure<'_>> {
+    let has_ended_early = !results["gloomers"]["settled-at"].is_null();
     let mut failed = Vec::new();
     for (name, result) in results.as_object().into_iter().flatten() {
         let has_failed = result.get("valid").is_some_and(|valid| valid != true);
-        if has_failed && name != "gloomers" {
+        let was_skipped = has_ended_early && result["valid"] != false;
+        if has_failed && !was_skipped && name != "gloomers" {
             let reason = match result["error"].as_str() {
                 Some(error) => error.to_owned(),
                 None => format!("the {name} check did not pass"),

@@ -24,7 +24,7 @@ use gossip_gloomers_simulator::cluster::processes::{SignalGuard, SignalHandlers,
 use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::config::options::{BareNumber, duration};
-use gossip_gloomers_simulator::runner::activity;
+use gossip_gloomers_simulator::runner::{StormNote, activity};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::output::warn;
@@ -40,8 +40,8 @@ const GRACE_PERIOD: Setting = Setting { variable: "GLOOMERS_GRACE_PERIOD", defau
 /// How long a phase may run before its progress is shown.
 const PROGRESS_DELAY: Setting = Setting { variable: "GLOOMERS_PROGRESS_DELAY", default: Duration::from_secs(2) };
 
-/// Polling loops get a note once they have taken this many times [`PROGRESS_DELAY`], which makes 10 s by default.
-const POLLING_NOTE_DELAYS: u32 = 5;
+/// Polling loops and storms get a note after this many times [`PROGRESS_DELAY`], which makes 10 s by default.
+const NOTE_DELAYS: u32 = 5;
 
 static IS_QUIET: AtomicBool = AtomicBool::new(false);
 /// Whether a test has a verdict that is in no file yet.
@@ -86,6 +86,7 @@ pub(super) fn progress_delay() -> Duration {
 pub(super) fn start() -> Result<(), InvalidSetting> {
     let grace = GRACE_PERIOD.read()?;
     let delay = PROGRESS_DELAY.read()?;
+    StormNote { min_cost: NOTE_DELAYS * delay, print: |line| print_without_blocking(&one_line(line)) }.enable();
 
     let spawned = spawn_supervisor(grace, delay);
     if spawned.is_ok() {
@@ -109,7 +110,7 @@ fn spawn_supervisor(grace: Duration, progress_delay: Duration) -> io::Result<()>
 fn supervise(grace: Duration, progress_delay: Duration) -> ! {
     // Progress has its own thread, because a write to stderr can block.
     thread::Builder::new().spawn(move || show_progress(progress_delay)).ok();
-    wait_for_signal(POLLING_NOTE_DELAYS * progress_delay);
+    wait_for_signal(NOTE_DELAYS * progress_delay);
     if interrupts::is_caught() {
         wait_for_report(grace);
     }
@@ -156,7 +157,7 @@ pub(super) fn results_are_saved() {
     HAS_UNSAVED_RESULTS.store(false, Ordering::SeqCst);
 }
 
-/// Locks the text that a forced exit prints in place of the test's report.
+/// Locks the text that a forced exit prints in place of the report of a test or a swarm.
 pub(super) fn unprinted_report() -> MutexGuard<'static, Vec<u8>> {
     UNPRINTED_REPORT.lock().unwrap_or_else(PoisonError::into_inner)
 }

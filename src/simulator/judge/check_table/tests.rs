@@ -45,6 +45,7 @@ fn the_table_of_checks_in_the_manual_is_current() {
         let ends = match row.finality {
             Finality::Provisional => "no",
             Finality::Unwatched => "no, but is never skipped",
+            Finality::IfGross => "for a [storm](#storms)",
             Finality::Final => "yes",
             Finality::PerAnomaly => "for [final anomalies](#runs-that-end-early)",
         };

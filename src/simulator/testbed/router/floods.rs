@@ -15,6 +15,10 @@ impl Router<'_> {
         self.flood.as_ref().is_some_and(|flood| flood.found().is_some())
     }
 
+    pub(crate) fn is_examining_flood(&self) -> bool {
+        self.flood.as_ref().is_some_and(FloodWatch::is_examining)
+    }
+
     /// Returns the flood that has been found, if it is final.
     pub(crate) fn confirmed_flood(&self) -> Option<&SlowFlood> {
         self.flood.as_ref()?.found().filter(|flood| flood.is_confirmed())

@@ -171,6 +171,14 @@ fn a_lack_of_replication_is_claimed_only_if_the_replicas_differ() {
 }
 
 #[test]
+fn a_near_miss_of_the_limit_on_messages_runs_to_its_end_and_names_the_most_repeated_one() {
+    let judgement = run("3e", Mistake::Chats(20), Everywhere);
+    assert!(!judgement.results().expect("no node crashes").is_partial);
+    let assessment = judgement.assessment().expect("no node crashes");
+    assert!(assessment.not_passed().any(|it| it.why.contains(r#"{"type":"chat"} was sent"#)));
+}
+
+#[test]
 #[ignore = "slow, and 3d has the same checks; run by .ci/thorough"]
 fn a_solution_that_exceeds_a_limit_of_3e_misses_that_challenge() {
     assert_caught(&VIOLATIONS.iter().filter(|it| it.test == "3e").collect::<Vec<_>>());

@@ -1,0 +1,49 @@
+//! Quotes and compares the bodies of messages, without their IDs.
+
+use gossip_gloomers_checker::json;
+use gossip_gloomers_checker::quote::truncate_chars;
+use serde_json::Value as Json;
+
+/// The maximum length of a quoted list or object, so that the fields behind it stay visible.
+const MAX_NESTED_CHARS: usize = 40;
+/// The maximum length of a quoted body, which is about two lines of a terminal.
+pub(super) const MAX_BODY_CHARS: usize = 150;
+
+/// Returns the fields of a body other than its IDs, with the type first. Returns `None` for a truncated body.
+fn fields(body: &str) -> Option<Vec<(String, Json)>> {
+    let mut fields = Vec::new();
+    for (name, value) in json::members(body).ok()? {
+        if name != "msg_id" && name != "in_reply_to" {
+            fields.push((name.to_string(), serde_json::from_str(value.get()).ok()?));
+        }
+    }
+    fields.sort_by_key(|(name, _)| name != "type");
+    Some(fields)
+}
+
+/// Shortens a body for a report. `separator` stands between its fields.
+pub(super) fn quote(body: &str, separator: &str) -> String {
+    let Some(fields) = fields(body) else { return truncate_chars(body, MAX_BODY_CHARS) };
+    let mut parts = Vec::new();
+    for (name, value) in fields {
+        let max_chars = if value.is_string() { MAX_BODY_CHARS } else { MAX_NESTED_CHARS };
+        parts.push(format!("{}:{}", Json::from(name), truncate_chars(&value.to_string(), max_chars)));
+    }
+    truncate_chars(&format!("{{{}}}", parts.join(separator)), MAX_BODY_CHARS)
+}
+
+/// Returns the fields that usually tell a refusal from a success, or a heartbeat from data: the error code, and those
+/// that are false, zero or empty. Messages that differ only in counters and names have the same flags.
+pub(super) fn flags(body: &str) -> Vec<(String, Json)> {
+    let mut fields = fields(body).unwrap_or_default();
+    fields.retain(|(name, value)| {
+        let is_empty = value.is_null() || value.as_array().is_some_and(Vec::is_empty);
+        name == "code" || *value == false || *value == 0 || is_empty
+    });
+    fields
+}
+
+pub(super) fn error_code(body: &str) -> Option<i64> {
+    let (_, code) = json::members(body).ok()?.into_iter().find(|(name, _)| name == "code")?;
+    code.get().parse().ok()
+}

@@ -1,0 +1,168 @@
+//! A storm is a test with very many server messages per operation. That is no failure, but it makes the test slow, so
+//! the user is told what the nodes are sending. Only a challenge's limit on messages can end such a test early.
+
+#![expect(clippy::disallowed_methods, reason = "the real time decides only when a note is printed")]
+
+use std::fmt;
+use std::sync::{Mutex, PoisonError};
+use std::time::Instant;
+
+use gossip_gloomers_runtime::time::Duration;
+
+use super::{Test, TestConfig};
+use crate::network::RepeatedMessage;
+
+/// A storm has more server messages per operation than this.
+const STORM_MESSAGES_PER_OPERATION: usize = 50;
+
+/// A miss of a challenge's limit is gross if the operations so far have cost more than this many times the limit.
+const GROSS_FACTOR: usize = 5;
+
+/// The gaps between operations are random, so a test may have more than its rate suggests. For the 2,000 operations of
+/// a challenge, this margin is over seven standard deviations.
+const OPERATIONS_MARGIN: f64 = 1.1;
+
+/// In real time, only the network's work is counted. The nodes are assumed to make the test this many times as costly.
+const REAL_TIME_WORK_FACTOR: u64 = 10;
+
+/// The note that this process has yet to print.
+static PENDING_NOTE: Mutex<Option<StormNote>> = Mutex::new(None);
+
+/// Asks for one line about the first storm in any test of this process.
+#[derive(Debug)]
+pub struct StormNote {
+    /// The CPU time that the test must have cost.
+    pub min_cost: Duration,
+    pub print: fn(&str),
+}
+
+impl StormNote {
+    pub fn enable(self) {
+        *PENDING_NOTE.lock().unwrap_or_else(PoisonError::into_inner) = Some(self);
+    }
+}
+
+/// The real time at which a test began.
+pub(super) struct RealStart(Instant);
+
+impl RealStart {
+    pub(super) fn now() -> Self {
+        Self(Instant::now())
+    }
+}
+
+/// The numbers of server messages and of operations in a test so far.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MessageLoad {
+    pub messages: usize,
+    pub operations: usize,
+}
+
+impl MessageLoad {
+    const fn is_storm(self) -> bool {
+        self.operations > 0 && self.messages > STORM_MESSAGES_PER_OPERATION * self.operations
+    }
+
+    /// Returns whether the test has missed its challenge's limit on messages by far, whatever the rest of it brings.
+    #[expect(clippy::cast_precision_loss, reason = "the counts are far below 2^52")]
+    fn is_gross_miss(self, config: &TestConfig) -> bool {
+        let Some(limits) = &config.limits else { return false };
+        if self.operations == 0 || self.messages <= GROSS_FACTOR * limits.msgs_per_op as usize * self.operations {
+            return false;
+        }
+        // These add operations that the rate does not limit.
+        if !config.guarantees().obeys_generator || config.reads_back || !config.scenario.is_empty() {
+            return false;
+        }
+
+        let final_reads = config.concurrency as f64;
+        let max_operations = OPERATIONS_MARGIN * config.rate * config.time_limit.as_secs_f64() + final_reads;
+        self.messages as f64 > f64::from(limits.msgs_per_op) * max_operations
+    }
+}
+
+/// The facts of a storm.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Storm {
+    /// The load, which has at least one operation.
+    load: MessageLoad,
+    most_repeated: Option<RepeatedMessage>,
+}
+
+impl fmt::Display for Storm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} server messages per operation so far", self.load.messages / self.load.operations)?;
+        match &self.most_repeated {
+            Some(message) => write!(f, "; {message}"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Test<'_> {
+    fn message_load(&self) -> MessageLoad {
+        let messages = self.testbed.router.network.counts().servers.msg;
+        MessageLoad { messages, operations: self.testbed.recorder.invocations }
+    }
+
+    /// Returns the facts of the test so far, if it is a storm.
+    pub(super) fn storm(&self) -> Option<Storm> {
+        let load = self.message_load();
+        if !load.is_storm() {
+            return None;
+        }
+        Some(Storm { load, most_repeated: self.testbed.router.network.summary.most_repeated() })
+    }
+
+    /// Prints the pending note, if this test is a storm and has cost enough.
+    pub(super) fn note_storm(&self) {
+        if !self.message_load().is_storm() {
+            return;
+        }
+        let mut pending = PENDING_NOTE.lock().unwrap_or_else(PoisonError::into_inner);
+        let due = pending.take_if(|note| self.cpu_cost() >= note.min_cost);
+        if let Some(note) = due {
+            (note.print)(&format!("{} (seed {})", self.storm().expect("the test is a storm"), self.config.seed));
+        }
+    }
+
+    /// Estimates the CPU time of the test so far. In virtual time, one process runs at a time, and none waits.
+    fn cpu_cost(&self) -> Duration {
+        if self.config.virtual_time {
+            self.real_start.0.elapsed()
+        } else {
+            Duration::from_micros(REAL_TIME_WORK_FACTOR * self.testbed.router.work())
+        }
+    }
+
+    /// Returns the load if it settles the limit of a challenge. A flood says more, so its examination goes first.
+    pub(super) fn gross_miss(&self) -> Option<MessageLoad> {
+        let load = self.message_load();
+        if load.is_gross_miss(self.config) && !self.testbed.router.is_examining_flood() { Some(load) } else { None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::ChallengeLimits;
+
+    #[test]
+    fn a_storm_has_over_fifty_messages_per_operation() {
+        let is_storm = |messages, operations| MessageLoad { messages, operations }.is_storm();
+        assert!(is_storm(501, 10) && !is_storm(500, 10) && !is_storm(501, 0));
+    }
+
+    #[test]
+    fn a_miss_ends_a_test_only_if_it_is_certain_and_gross() {
+        let limits = Some(ChallengeLimits { challenge: "3d", msgs_per_op: 30, median_ms: 400, max_ms: 600 });
+        let time_limit = Duration::from_secs(20);
+        let config = TestConfig { limits, rate: 100.0, time_limit, concurrency: 25, ..TestConfig::default() };
+        let ends =
+            |messages, operations, config: &TestConfig| MessageLoad { messages, operations }.is_gross_miss(config);
+
+        assert!(ends(67_000, 10, &config) && !ends(66_000, 10, &config));
+        assert!(ends(150_001, 1_000, &config) && !ends(150_000, 1_000, &config));
+        assert!(!ends(150_001, 10, &TestConfig { limits: None, ..config.clone() }));
+    }
+}
