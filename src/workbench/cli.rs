@@ -46,7 +46,7 @@ use crate::report::store::ROOT;
 
 /// The examples that both `-h` and `--help` show.
 const FIRST_EXAMPLES: &str = "
-  gloomers test -w echo --bin ./my-node";
+  gloomers test --challenge 1 --bin ./echo.py --virtual-time";
 
 const MORE_EXAMPLES: &str = "
   gloomers test -w broadcast --node-count 25 --rate 100 --latency 100

@@ -9,6 +9,7 @@ use gossip_gloomers_simulator::judge::metrics::Metrics;
 use gossip_gloomers_simulator::judge::{AnomalyRow, Assessment, Check, CheckOutcome, Conclusion, Results, Standard};
 use gossip_gloomers_simulator::network::Muted;
 use gossip_gloomers_simulator::runner::{Convergence, EffectiveFault, ExtendedResults, LatenessMs, Throughput};
+use gossip_gloomers_simulator::workload::Data;
 
 use crate::report::challenges::{Challenge, LoadSource};
 use crate::report::screen::{Color, LABEL_WIDTH, Screen};
@@ -125,7 +126,7 @@ fn warnings_by_check(assessment: &Assessment) -> Vec<(Check, String)> {
     for finding in &assessment.strict_findings {
         // The caveat is printed with the verdict.
         if assessment.caveat() != Some(finding) {
-            warnings.push((finding.check, strict_warning(finding, assessment.verdict)));
+            warnings.push((finding.check, strict_warning(finding, assessment)));
         }
     }
 
@@ -136,10 +137,14 @@ fn warnings_by_check(assessment: &Assessment) -> Vec<(Check, String)> {
     warnings
 }
 
-/// Describes a finding that would affect the `verdict` only with `--strict`.
-fn strict_warning(finding: &CheckOutcome, verdict: Verdict) -> String {
-    let brief = finding.brief();
-    match verdict {
+/// Describes a finding that would affect the verdict only with `--strict`.
+fn strict_warning(finding: &CheckOutcome, assessment: &Assessment) -> String {
+    let mut brief = finding.brief();
+    let has_registers = assessment.results.workload_kind.descriptor().data == Data::Versions;
+    if has_registers && finding.anomalies.iter().any(|anomaly| AnomalyRow::of(*anomaly).is_cycle) {
+        brief.push_str("; the cycle is a guess, which assumes that each client sees a key's values in order");
+    }
+    match assessment.verdict {
         Verdict::False => format!("also found: {brief}"),
         // This finding is the reason why Maelstrom has no verdict, so Maelstrom does not ignore it.
         Verdict::Unknown if finding.check == Check::Evidence => format!("{brief}; --strict would fail the test"),

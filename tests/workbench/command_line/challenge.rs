@@ -58,3 +58,19 @@ fn a_failure_that_needs_a_fault_outside_the_challenges_says_so_in_its_first_line
         assert!(!mentions(&text, "no challenge uses"), "a node with a disk is meant to be killed: {text}");
     }
 }
+
+#[test]
+fn the_name_of_a_challenge_without_its_option_gets_a_suggestion() {
+    for line in ["test 3d", "test 3D -w broadcast", "test 3d --bin ./node"] {
+        let text = Folder::new().run(line).expect_status(254);
+        assert!(text.contains("did you mean --challenge 3d?"), "{line}: {text}");
+    }
+}
+
+#[test]
+fn a_test_that_cannot_be_set_up_quotes_the_last_three_lines_of_stderr() {
+    let folder = Folder::new();
+    super::script(&folder.join("node"), r"printf 'banner\nthe hint\n\ndetail\nthe error\n' >&2; exit 1");
+    let text = folder.run("test --challenge 1 --init-timeout 600 --bin ./node").expect_status(255);
+    assert!(text.contains("stderr:\n    the hint\n    detail\n    the error\n"), "{text}");
+}

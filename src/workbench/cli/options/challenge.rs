@@ -84,7 +84,7 @@ fn complete_node_arguments<const COMMAND: u8>(
 }
 
 /// Returns the challenge with this ID or name, unless the user has named another workload.
-fn find(id: &str, named_workloads: &[String]) -> Result<&'static Challenge, String> {
+pub(super) fn find(id: &str, named_workloads: &[String]) -> Result<&'static Challenge, String> {
     let Some(challenge) = ALL.iter().find(|it| it.id().eq_ignore_ascii_case(id) || it.name == id) else {
         return Err(format!("Must be one of {}", ALL.map(|it| it.id()).join(", ")));
     };

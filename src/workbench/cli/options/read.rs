@@ -12,7 +12,7 @@ use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use super::arguments::{TestArguments, TimeArguments};
-use super::challenge::WithChallenge;
+use super::challenge::{self, WithChallenge};
 use super::error::Rejection;
 use super::reader::OptionReader;
 use super::{ChallengeAttempt, TestOptions};
@@ -40,7 +40,8 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let until = read_first_stop(time, &config, &mut reader);
 
     // Validation comes last, because it also reports the errors that the reader has collected above.
-    validate(&given, &config, workload, time, &mut reader)?;
+    validate(&given, &config, workload, time, &mut reader)
+        .map_err(|rejection| suggest_challenge(&config, workload).unwrap_or(rejection))?;
 
     Ok(TestOptions {
         notes: notes(arguments, &given, &config, challenge),
@@ -61,6 +62,17 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
         interactive: time.interactive,
         quiet: arguments.common.quiet,
     })
+}
+
+/// Returns a better error for a rejected command such as `gloomers test 3d`, whose last word went to the nodes.
+fn suggest_challenge(config: &TestConfig, workload: WorkloadChoice) -> Option<Rejection> {
+    let may_be_for_program = config.subject != NodeSource::Builtin && matches!(workload, WorkloadChoice::Named);
+    if may_be_for_program || config.has_challenge_rules {
+        return None;
+    }
+    let word = config.arguments.first()?;
+    let id = challenge::find(word, &[]).ok()?.id();
+    Some(Rejection::error(format_args!("\"{word}\" is not an option; did you mean --challenge {id}?")))
 }
 
 /// Describes the user's program for a swarm of the same challenge. Returns `None` for a built-in node, and for a test

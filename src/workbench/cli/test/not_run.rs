@@ -6,7 +6,7 @@ use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::terminal::write_line;
 use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_simulator::cluster::Halt;
-use gossip_gloomers_simulator::cluster::crash_output::excerpt;
+use gossip_gloomers_simulator::cluster::crash_output::excerpt_with_context;
 use gossip_gloomers_simulator::judge::Judgement;
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{TestConfig, TestError, culprit};
@@ -91,7 +91,7 @@ fn print_error(error: &TestError, places: &[String], store: &RunFolder, output: 
 
 /// Prints an excerpt of a node's stderr output under a heading, unless the excerpt is empty.
 fn print_stderr_excerpt(node: &str, stderr: &[String], output: &mut Output<'_>) -> io::Result<()> {
-    let lines = excerpt(stderr);
+    let lines = excerpt_with_context(stderr);
     if !lines.is_empty() {
         output.print(format_args!("{node} wrote to stderr:"))?;
     }

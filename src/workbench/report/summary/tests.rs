@@ -1,9 +1,12 @@
 //! Tests the printed summary of a run.
 
+use gossip_gloomers_checker::check::AnomalyKind;
+use gossip_gloomers_checker::check::txn::Anomaly;
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::judge::testing::assess_results;
 use gossip_gloomers_simulator::network::BadLine;
+use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use super::*;
 use crate::report::tests::{FixedReport, results, undecided_results};
@@ -104,4 +107,15 @@ fn colors_appear_only_on_a_color_terminal() {
     let terminal = Screen::Terminal { colors: true, width: 80 };
     let colored = summary(&assess_results(results(FixedReport::default()), Standard::Maelstrom), &context(), terminal);
     assert!(colored.header.contains("\x1b[32mvalid\x1b[0m"));
+}
+
+#[test]
+fn the_warning_about_a_cycle_of_registers_says_that_it_is_a_guess() {
+    let mut assessment = assess_results(results(FixedReport::default()), Standard::Maelstrom);
+    assessment.results.workload_kind = WorkloadKind::TxnRwRegister;
+    for (anomaly, is_guess) in [(Anomaly::G1c, true), (Anomaly::G0, true), (Anomaly::Invented, false)] {
+        let anomalies = vec![AnomalyKind::Txn(anomaly)];
+        let finding = CheckOutcome { check: Check::Gloomers, anomalies, ..assessment.checks[0].clone() };
+        assert_eq!(strict_warning(&finding, &assessment).contains("the cycle is a guess"), is_guess, "{anomaly:?}");
+    }
 }
