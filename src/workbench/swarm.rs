@@ -7,6 +7,7 @@
 
 mod case;
 mod checksum;
+mod closing;
 mod coverage;
 mod examples;
 mod exposure;
@@ -73,6 +74,8 @@ pub enum SwarmEvent<'a> {
     Started { seed: u64, command: Option<String> },
     /// A test has ended, with this failure if it failed.
     Finished(Option<&'a FailedCase>),
+    /// The tests are over, and some have failed. The report has no shrunk tests yet.
+    Failed(&'a SwarmReport),
     /// The tests are over, and a failure is being shrunk.
     Shrinking,
 }
@@ -283,15 +286,16 @@ impl Swarm {
         let mut cases = self.run_tests(&coverage, on_event, &is_testing_over, is_canceled);
         // Read this before shrinking, because canceling the shrinking does not make the tests incomplete.
         let is_complete = !is_canceled();
+        let assertions = self.overrides.test.assertions.then(|| coverage.into_inner().expect("merging does not panic"));
+        if cases.iter().any(|case| case.outcome.failure.is_some()) {
+            let draft = SwarmReport { assertions: assertions.clone(), ..SwarmReport::of(self, &cases, is_complete) };
+            on_event(SwarmEvent::Failed(&draft));
+        }
 
         let is_shrinking_over = || should_stop(SwarmPhase::Shrinking) || is_canceled();
         let corpus_entries = self.add_examples(&mut cases, on_event, &is_shrinking_over, is_canceled);
 
-        let mut report = SwarmReport { entries: corpus_entries, ..SwarmReport::of(self, &cases, is_complete) };
-        if self.overrides.test.assertions {
-            report.assertions = Some(coverage.into_inner().expect("merging does not panic"));
-        }
-        report
+        SwarmReport { entries: corpus_entries, assertions, ..SwarmReport::of(self, &cases, is_complete) }
     }
 
     /// Runs the shard's tests in parallel, the corpus first. Returns those that finished, sorted by seed.

@@ -28,6 +28,7 @@ mod late_failures;
 mod late_packets;
 mod logging;
 mod named_faults;
+mod no_progress;
 mod old_answers;
 mod option_mixes;
 mod outputs;

@@ -34,10 +34,9 @@ use super::output::warn;
 use super::{Output, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED};
 use crate::report::challenges::Challenge;
-use crate::report::screen::LABEL_WIDTH;
 use crate::swarm::{
-    DEFAULT_SEEDS, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmGenerator, SwarmPhase, SwarmReport,
-    print_command_on_panic,
+    DEFAULT_SEEDS, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmEvent, SwarmGenerator, SwarmPhase,
+    SwarmReport, print_command_on_panic,
 };
 
 /// The default number of seeds in real time, which take a minute or two.
@@ -505,7 +504,14 @@ fn run(plan: &SwarmPlan, build: Option<String>, output: &mut Output<'_>) -> io::
     let swarm = &plan.swarm;
     let progress = SwarmProgress::new(swarm, plan.quiet);
     let should_stop = |phase| is_phase_over(plan, phase, &progress);
-    let report = progress.during(|| swarm.run(&|event| progress.on_event(event), &should_stop, &interrupts::is_raised));
+    let Output { store, screen, .. } = *output;
+    let on_event = |event: SwarmEvent<'_>| {
+        if let SwarmEvent::Failed(draft) = event {
+            export::keep_draft(&SwarmReport { build: build.clone(), ..draft.clone() }, &plan.report, store, screen);
+        }
+        progress.on_event(event);
+    };
+    let report = progress.during(|| swarm.run(&on_event, &should_stop, &interrupts::is_raised));
     let report = SwarmReport { build, ..report };
 
     if let Some(path) = &plan.corpus {
@@ -516,10 +522,7 @@ fn run(plan: &SwarmPlan, build: Option<String>, output: &mut Output<'_>) -> io::
         }
     }
 
-    let status = export::deliver(&report, &plan.report, output)?;
-    let label = "took";
-    let seconds = progress.elapsed().as_secs_f64();
-    writeln!(output.writer, "{label:<LABEL_WIDTH$}{seconds:.1} s")?;
+    let status = export::deliver(&report, Some(progress.elapsed()), &plan.report, output)?;
     if interrupts::is_raised() {
         writeln!(output.writer, "Interrupted after {}.", describe_finished_seeds(swarm, &report))?;
         return Ok(INTERRUPTED);

@@ -11,7 +11,7 @@ use super::screen::Screen;
 use super::summary::Footer;
 
 /// The end of a report, from its finding on, must fit into the 24 rows of a small terminal, above the shell's prompt.
-const MAX_LAST_ROWS: usize = 23;
+pub const MAX_LAST_ROWS: usize = 23;
 
 /// The indentation of the continuation lines of a title.
 const TITLE_INDENT: usize = 4;
@@ -102,7 +102,8 @@ pub fn print_lines(out: &mut dyn Write, screen: Screen, lines: &[ReportLine]) ->
     lines.iter().try_for_each(|line| writeln!(out, "{}", wrap_line(screen, line)))
 }
 
-fn wrap_lines(screen: Screen, lines: &[ReportLine]) -> String {
+/// Formats lines, each with its newline.
+pub fn wrap_lines(screen: Screen, lines: &[ReportLine]) -> String {
     lines.iter().map(|line| wrap_line(screen, line) + "\n").collect()
 }
 

@@ -9,10 +9,11 @@ use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::terminal;
 use gossip_gloomers_diagnosis::diagnose::{FinishedTest, diagnose, may_have_story};
+use gossip_gloomers_diagnosis::explain::Explanation;
 use gossip_gloomers_diagnosis::limits::{Limits, MAX_RUNS};
 use gossip_gloomers_diagnosis::real_time::default_jobs;
 use gossip_gloomers_diagnosis::regression::{self, Regression};
-use gossip_gloomers_diagnosis::shrink::{MAX_GUESSES, Settings, ShrinkStart, Shrunk, shrink};
+use gossip_gloomers_diagnosis::shrink::{MAX_GUESSES, Settings, ShrinkStart, Shrunk, finding_of_kind, shrink};
 use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_and_judge_within};
 use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
@@ -84,6 +85,8 @@ pub(super) struct KindDetails {
     pub(super) needs: Vec<Need>,
     /// The start of a search in real time, if the run can be shrunk.
     pub(super) shrink_start: Option<Box<ShrinkStart>>,
+    /// The finding of a run in real time.
+    pub(super) finding: Option<Explanation>,
 }
 
 impl KindDetails {
@@ -91,14 +94,19 @@ impl KindDetails {
     fn of_findings(findings: &[KindFinding], config: &TestConfig, run: JudgedRun) -> Vec<Self> {
         let mut kinds: Vec<_> = findings
             .iter()
-            .map(|finding| Self { needs: Need::of(config, &run.outcome, &finding.kind), shrink_start: None })
+            .map(|finding| Self {
+                needs: Need::of(config, &run.outcome, &finding.kind),
+                shrink_start: None,
+                finding: None,
+            })
             .collect();
 
-        // A run in real time cannot be repeated, so its searches must start from this outcome.
+        // A run in real time cannot be repeated, so its searches and findings must start from this outcome.
         if !config.virtual_time {
             let test = FinishedTest::new(config, run.outcome);
             for (details, finding) in kinds.iter_mut().zip(findings) {
                 details.shrink_start = ShrinkStart::of(&test, &run.judgement, Some(&finding.kind)).map(Box::new);
+                details.finding = finding_of_kind(&test, &run.judgement, &finding.kind);
             }
         }
         kinds
@@ -431,26 +439,37 @@ fn is_reported_first(kind: &FailureKind, JudgedRun { outcome, judgement }: &Judg
     failures.first().is_some_and(|(first_kind, _)| first_kind == kind)
 }
 
-/// Runs a test again to get the story of its failure, which is a timeline of the events that led to it. The second run
-/// is needed because the swarm keeps no journals.
-///
-/// Returns the title followed by the rows. Returns `None` if there is no story, if the run is canceled, or if the
-/// test's report starts with a failure other than `kind`.
-pub(super) fn rerun_for_story(
+/// The explanation of one kind of failure in a test.
+#[derive(Default)]
+pub(super) struct KindExplanation {
+    pub(super) finding: Option<Explanation>,
+    /// The title and the rows of the events that led to the failure, if the test's report starts with this kind.
+    pub(super) story: Vec<String>,
+}
+
+/// Runs a test in virtual time again to explain one kind of failure, because the swarm keeps no journals. The result is
+/// empty if the run is canceled, or if the kind has no explanation.
+pub(super) fn rerun_to_explain(
     config: &TestConfig,
     kind: &FailureKind,
     is_canceled: &IsCanceled<'_>,
-) -> Option<Vec<String>> {
-    if !config.virtual_time || !may_have_story(config, kind) || is_canceled() {
-        return None;
+) -> KindExplanation {
+    let mut explained = KindExplanation::default();
+    if kind.needs(Premise::WholeRun) || is_canceled() {
+        return explained;
     }
-    let run = run_until_kind(config, kind, is_canceled)?;
-    if !is_reported_first(kind, &run) {
-        return None;
-    }
+    let Some(run) = run_until_kind(config, kind, is_canceled) else { return explained };
+    let wants_story = may_have_story(config, kind) && is_reported_first(kind, &run);
 
-    let diagnosis = diagnose(&FinishedTest::new(config, run.outcome), &run.judgement);
-    let story = diagnosis.findings.story?;
-    let heading = format!("story: {}:", story.title());
-    Some(std::iter::once(heading).chain(story.lines()).collect())
+    let test = FinishedTest::new(config, run.outcome);
+    explained.finding = finding_of_kind(&test, &run.judgement, kind);
+    if wants_story {
+        let mut findings = diagnose(&test, &run.judgement).findings;
+        findings.show_stall(&test.evidence());
+        if let Some(story) = findings.story {
+            explained.story.push(format!("story: {}:", story.title()));
+            explained.story.extend(story.lines());
+        }
+    }
+    explained
 }

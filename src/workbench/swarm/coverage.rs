@@ -1,12 +1,11 @@
 //! Counts the tests of a swarm that reached each assertion, to show what the swarm never exercised.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use gossip_gloomers_simulator::cluster::assertions::{Assertion, Assertions, Kind, Location, MAX_ASSERTIONS};
 use serde::{Deserialize, Serialize};
 
-use super::rows::write_row;
+use super::rows::Rows;
 use crate::report::markdown;
 
 /// The maximum number of unreached assertions that are printed. The JSON report has all of them.
@@ -112,13 +111,13 @@ impl Coverage {
     pub(super) fn lines(&self) -> impl Iterator<Item = String> {
         std::iter::once(format!("assertions: {}", self.summary())).chain(self.listed())
     }
-}
 
-/// Formats the rows of the printed report.
-impl fmt::Display for Coverage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_row(f, "assertions", self.summary())?;
-        self.listed().try_for_each(|line| write_row(f, "  unreached", line))
+    /// Writes the rows of the printed report.
+    pub(super) fn write(&self, rows: &mut Rows) {
+        rows.add("assertions", self.summary());
+        for line in self.listed() {
+            rows.add("  unreached", line);
+        }
     }
 }
 
@@ -156,7 +155,7 @@ mod tests {
             "{}",
             all.to_markdown()
         );
-        assert!(Coverage::default().to_string().contains("none was read"));
+        assert!(Coverage::default().summary().contains("none was read"));
     }
 
     #[test]

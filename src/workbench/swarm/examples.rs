@@ -6,7 +6,8 @@ use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_simulator::judge::FailureKind;
 use gossip_gloomers_simulator::regression::RegressionTest;
 
-use super::case::{CaseOutcome, ShrunkKind, rerun_for_story, shrink_in_real_time, shrink_kind};
+use super::case::{CaseOutcome, KindExplanation, ShrunkKind, rerun_to_explain, shrink_in_real_time, shrink_kind};
+use super::closing::FindingText;
 use super::groups::{self, FindingIndex, KindGroup, Standing};
 use super::shrunk::ShrunkCase;
 use super::{FinishedCase, MIN_NODES, Swarm, SwarmEvent};
@@ -84,11 +85,11 @@ impl KindExample<'_> {
 }
 
 impl Swarm {
-    /// Picks one failed case as the example of each new kind of failure, and adds a shrunk test and a story to that
-    /// case. Returns the regression tests to add to the corpus, each with the seed of its case.
+    /// Picks one failed case as the example of each new kind of failure, and adds a shrunk test, a finding and a
+    /// story to that case. Returns the regression tests to add to the corpus, each with the seed of its case.
     ///
     /// `stops_shrinking` ends only the shrinking, as when the time budget is used up, and the examples still get their
-    /// stories. `is_canceled` also ends the runs that produce the stories.
+    /// explanations. `is_canceled` also ends the runs that produce those.
     pub(super) fn add_examples(
         &self,
         cases: &mut [FinishedCase],
@@ -103,7 +104,7 @@ impl Swarm {
         for (candidates, shrunk_kind) in new_kinds.iter().zip(shrunk_kinds) {
             let example = candidates.pick_example(shrunk_kind);
             let case = &mut cases[example.index.case];
-            self.add_story(case, &example, is_canceled);
+            self.add_explanation(case, &example, is_canceled);
             self.add_shrunk_test(case, &example);
             if candidates.needs_corpus_entry {
                 corpus_entries.push((case.outcome.seed, example.corpus_entry(&case.outcome)));
@@ -172,16 +173,39 @@ impl Swarm {
         shrink_kind(tests, kind, min_nodes, stops_shrinking)
     }
 
-    /// Adds the story of the example's failure to its `case`. A story is a timeline of the events that led to it.
-    fn add_story(&self, case: &mut FinishedCase, example: &KindExample<'_>, is_canceled: &IsCanceled<'_>) {
-        // The report shows the shrunk test if there is one, so the story must describe that test.
-        let (whole_test, _) = self.deciding_run(case);
-        let shown_test = example.shrunk_kind.as_ref().map_or(&whole_test, |it| &it.shrunk.minimal.config);
-
-        // If the case lists no kinds, the example's kind was derived from its signature, and has no place for a story.
-        if let Some(finding) = case.outcome.failure_mut().kinds.get_mut(example.index.kind) {
-            finding.story = rerun_for_story(shown_test, example.kind, is_canceled).unwrap_or_default();
+    /// Adds the finding and the story of the example's failure to its `case`.
+    fn add_explanation(&self, case: &mut FinishedCase, example: &KindExample<'_>, is_canceled: &IsCanceled<'_>) {
+        let KindExplanation { finding, story } = self.explain(case, example, is_canceled);
+        // If the case lists no kinds, the example's kind was derived from its signature, and has no place for them.
+        if let Some(entry) = case.outcome.failure_mut().kinds.get_mut(example.index.kind) {
+            entry.finding = finding.as_ref().map(FindingText::of);
+            entry.story = story;
         }
+    }
+
+    /// Explains the test that the report shows, which is the shrunk test if there is one.
+    fn explain(&self, case: &FinishedCase, example: &KindExample<'_>, is_canceled: &IsCanceled<'_>) -> KindExplanation {
+        let (whole_test, _) = self.deciding_run(case);
+        let minimal = example.shrunk_kind.as_ref().map(|it| &it.shrunk.minimal);
+        if !whole_test.virtual_time {
+            let of_whole_test = case.outcome.kinds[example.index.kind].finding.as_ref();
+            return KindExplanation {
+                finding: minimal.map(|it| &it.finding).or(of_whole_test).cloned(),
+                story: Vec::new(),
+            };
+        }
+        let Some(minimal) = minimal else { return rerun_to_explain(&whole_test, example.kind, is_canceled) };
+
+        let mut explained = rerun_to_explain(&minimal.config, example.kind, is_canceled);
+        // A hint may need more operations than the minimal test has.
+        if let Some(finding) = &mut explained.finding
+            && finding.hints.is_empty()
+            && let Some(full) = rerun_to_explain(&whole_test, example.kind, is_canceled).finding
+            && full.topic == finding.topic
+        {
+            finding.hint_of_full_test = full.hints.first().cloned();
+        }
+        explained
     }
 
     /// Adds the example's shrunk test to its `case`, if there is one that still fails.

@@ -10,8 +10,9 @@ use gossip_gloomers_simulator::plan::FinishedRun;
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
+use super::closing::FindingText;
 use super::replay::Replay;
-use super::rows::{write_command, write_row};
+use super::rows::Rows;
 use super::seeds::SwarmCase;
 use super::shrunk::{ShrunkCase, extra_fault_clause, extra_faults, possible_challenges};
 
@@ -60,11 +61,14 @@ pub struct KindFinding {
     /// The lines of the story, if the report shows this test or its plan for the kind.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub story: Vec<String>,
+    /// The finding of the same test. Absent in reports from earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finding: Option<FindingText>,
 }
 
 impl KindFinding {
     const fn new(kind: FailureKind, aliases: Aliases, failure: String) -> Self {
-        Self { kind, aliases, failure, story: Vec::new() }
+        Self { kind, aliases, failure, story: Vec::new(), finding: None }
     }
 
     pub fn is_known(&self, known: &KnownKinds) -> bool {
@@ -138,6 +142,10 @@ impl FailedCase {
         self.kinds.iter().find(|it| it.kind == *kind).map_or(&[], |it| &it.story)
     }
 
+    pub(super) fn finding_of(&self, kind: &FailureKind) -> Option<&FindingText> {
+        self.kinds.iter().find(|it| it.kind == *kind)?.finding.as_ref()
+    }
+
     pub(super) fn add_shrunk(&mut self, shrunk: ShrunkCase) {
         if self.shrunk.is_none() {
             self.shrunk = Some(shrunk);
@@ -159,10 +167,11 @@ impl FailedCase {
 /// Formats the rows that announce a failure while the swarm still runs.
 impl fmt::Display for FailedCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_row(f, &format!("seed {}", self.case.seed), self.headline(&self.failure))?;
-        write_command(f, &self.case.command)?;
+        let mut rows = Rows::default();
+        rows.add(&format!("seed {}", self.case.seed), self.headline(&self.failure));
+        rows.add_command(&self.case.command);
         let kinds: Vec<_> = self.findings().iter().map(|it| it.kind.to_string()).collect();
-        write_row(f, singular_or_plural(kinds.len(), "  kind", "  kinds"), kinds.join(", "))?;
-        writeln!(f)
+        rows.add(singular_or_plural(kinds.len(), "  kind", "  kinds"), kinds.join(", "));
+        writeln!(f, "{}", rows.text)
     }
 }

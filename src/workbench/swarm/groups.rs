@@ -2,15 +2,15 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use gossip_gloomers_checker::quote::{one_line, shell_word};
 use gossip_gloomers_checker::words::singular_or_plural;
 use gossip_gloomers_diagnosis::words::counted;
 use gossip_gloomers_simulator::judge::{Aliases, FailureKind, KnownKinds};
 
+use super::closing::{Closing, FindingText};
 use super::failed::{FailedCase, KindFinding};
-use super::rows::{markdown_command, markdown_lines, markdown_paragraph, write_command, write_paragraph, write_row};
+use super::rows::{Rows, markdown_command, markdown_lines, markdown_paragraph};
 use super::shrunk::{ShrunkCase, extra_fault_clause};
 use crate::report::junit::{self, CaseResult, FailureDetails};
 use crate::report::markdown;
@@ -157,10 +157,14 @@ impl<'a> KindGroup<'a> {
     }
 
     /// Returns the member that stands for the group, and its shrunk test if there is one. A member that was shrunk is
-    /// preferred, and the lowest rank breaks ties.
+    /// preferred, then one that was explained, and the lowest rank breaks ties.
     fn example(&self) -> (&GroupMember<'_>, Option<&ShrunkCase>) {
         let candidates = self.members.iter().map(|member| (member, member.failed.shrunk_to(&self.kind)));
-        candidates.min_by_key(|(member, shrunk)| (shrunk.is_none(), member.rank())).expect("a group has a member")
+        candidates
+            .min_by_key(|(member, shrunk)| {
+                (shrunk.is_none(), member.failed.finding_of(&self.kind).is_none(), member.rank())
+            })
+            .expect("a group has a member")
     }
 
     /// Returns the group's first line, which describes the example's failure. If the example has faults beyond those of
@@ -314,36 +318,60 @@ impl<'a> KindGroup<'a> {
         let result = if self.standing == Standing::Known {
             CaseResult::Skipped(format!("known: {message}"))
         } else {
+            let mut rows = Rows::default();
+            self.write(&mut rows);
             // The shrunk test needs a file in the store, which a CI job may not have kept.
             let text = match shrunk {
-                Some(_) => format!("{self}The test before shrinking:\n    {}", one_line(&failed.case.command)),
-                None => self.to_string(),
+                Some(_) => format!("{}The test before shrinking:\n    {}", rows.text, one_line(&failed.case.command)),
+                None => rows.text,
             };
             CaseResult::Failed(FailureDetails { message, text })
         };
         junit::Case { name: self.kind.to_string(), result }
     }
-}
 
-/// Formats the group's paragraph of the printed report. The GitHub action runs the `gloomers test` command of the first
-/// paragraph, so only commands may be indented like one.
-impl fmt::Display for KindGroup<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Returns the finding of the example, if it was explained.
+    fn finding(&self) -> Option<FindingText> {
+        let (member, shrunk) = self.example();
+        if let Some(finding) = member.failed.finding_of(&self.kind) {
+            return Some(finding.clone());
+        }
+        let lines = &shrunk?.finding;
+        if lines.is_empty() { None } else { Some(FindingText::from_lines(lines.clone())) }
+    }
+
+    /// Writes the group's paragraph of the printed report. The GitHub action runs the `gloomers test` command of the
+    /// first paragraph, so only commands may be indented like one.
+    pub(super) fn write(&self, rows: &mut Rows) {
         let (member, shrunk) = self.example();
         let failed = member.failed;
-        write_row(f, &format!("seed {}", failed.case.seed), self.headline())?;
-        write_row(f, "  kind", format_args!("{}, in {}", self.title(), self.size()))?;
+        let finding = self.finding().map(|it| it.lines).unwrap_or_default();
+        rows.add(&format!("seed {}", failed.case.seed), self.headline());
+        rows.add("  kind", format_args!("{}, in {}", self.title(), self.size()));
         let Some(shrunk) = shrunk else {
-            write_command(f, &failed.case.command)?;
-            return write_paragraph(f, failed.story_of(&self.kind));
+            rows.add_command(&failed.case.command);
+            rows.add_paragraph(&finding);
+            rows.add_paragraph(failed.story_of(&self.kind));
+            return;
         };
 
-        write_row(f, "  shrunk", self.describe_shrinking(member, shrunk))?;
-        write_command(f, &shrunk.case.command)?;
+        rows.add("  shrunk", self.describe_shrinking(member, shrunk));
+        rows.add_command(&shrunk.case.command);
 
-        write_paragraph(f, &shrunk.finding)?;
-        write_paragraph(f, &shrunk.cause)?;
-        write_paragraph(f, failed.story_of(&self.kind))?;
-        shrunk.write_advice(f)
+        rows.add_paragraph(&finding);
+        rows.add_paragraph(&shrunk.cause);
+        rows.add_paragraph(failed.story_of(&self.kind));
+        shrunk.write_advice(rows);
+    }
+
+    /// Returns the example's finding with its regression test, or else with the command that replays it.
+    pub(super) fn closing(&self) -> Closing<'_> {
+        let (member, shrunk) = self.example();
+        let finding = self.finding().unwrap_or_else(|| FindingText::from_lines(vec![member.description.clone()]));
+        if let Some(command) = shrunk.and_then(|it| it.regression.as_ref()?.command.as_deref()) {
+            return Closing { finding, purpose: "To check a fix, run this regression test:", command };
+        }
+        let case = shrunk.map_or(&member.failed.case, |it| &it.case);
+        Closing { finding, purpose: "To run the failed test again, with a full report:", command: &case.command }
     }
 }

@@ -1,7 +1,5 @@
 //! The minimal plan of a failing seed, as a swarm's report has it.
 
-use std::fmt;
-
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::findings::{MAX_CAUSE_LINES, MAX_LINES};
 use gossip_gloomers_diagnosis::regression::Regression;
@@ -15,7 +13,7 @@ use gossip_gloomers_simulator::scenario::ScenarioAction;
 use serde::{Deserialize, Serialize};
 
 use super::replay::Replay;
-use super::rows::{markdown_command, markdown_paragraph, write_command, write_row};
+use super::rows::{Rows, markdown_command, markdown_paragraph};
 use super::seeds::SwarmCase;
 use crate::report::cause;
 use crate::report::challenges::Challenge;
@@ -148,17 +146,16 @@ impl ShrunkCase {
     }
 
     /// Writes the rows that offer the regression test, and the notes.
-    pub(super) fn write_advice(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    pub(super) fn write_advice(&self, rows: &mut Rows) {
         if let Some(RegressionOffer { summary, command, .. }) = &self.regression {
-            write_row(f, "  regression", summary)?;
+            rows.add("  regression", summary);
             if let Some(command) = command {
-                write_command(f, command)?;
+                rows.add_command(command);
             }
         }
         for note in self.notes() {
-            write_row(f, "  note", note)?;
+            rows.add("  note", note);
         }
-        Ok(())
     }
 
     /// Formats the offer of the regression test, and the notes.

@@ -321,7 +321,7 @@ fn the_output_has_the_commands_of_the_worst_cases_and_ends_with_a_table() {
     );
     assert!(printed.contains("\nfailures        0\ntook            "), "{printed}");
     let commands: Vec<_> = printed.lines().filter(|line| line.contains("gloomers test -w broadcast ")).collect();
-    assert_eq!(commands.len(), 6, "{printed}");
+    assert_eq!(commands.len(), 2, "{printed}");
     assert!(commands.iter().all(|line| line.contains(" --check-progress ")
         && line.contains(" --seed 2")
         && line.contains(" --time-limit 3")));

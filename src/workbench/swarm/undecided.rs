@@ -1,13 +1,11 @@
 //! The tests of a swarm whose verdict is unknown.
 
-use std::fmt;
-
 use gossip_gloomers_simulator::regression::RunVerdict;
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
 use super::replay::Replay;
-use super::rows::{markdown_command, markdown_paragraph, write_command, write_row};
+use super::rows::{Rows, markdown_command, markdown_paragraph};
 use super::seeds::SwarmCase;
 use crate::report::junit::FailureDetails;
 
@@ -63,12 +61,11 @@ impl UndecidedCase {
     }
 
     /// Writes the rows of the printed report.
-    pub(super) fn write(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_row(f, &format!("  seed {}", self.case.seed), &self.reason)?;
+    pub(super) fn write(&self, rows: &mut Rows) {
+        rows.add(&format!("  seed {}", self.case.seed), &self.reason);
         if let Some(command) = self.command() {
-            write_command(f, command)?;
+            rows.add_command(command);
         }
-        Ok(())
     }
 
     /// Returns the reason and the command for `JUnit`.

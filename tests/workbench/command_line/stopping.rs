@@ -167,6 +167,26 @@ fn a_checker_program_is_interrupted_together_with_its_children() {
 }
 
 #[test]
+fn a_swarm_that_is_forced_to_exit_while_it_shrinks_keeps_its_failures() {
+    let folder = folder();
+    // The checker rejects the test, and then holds up the shrinker.
+    script(&folder.join("checker"), r#"if mkdir first; then echo '{"valid":false}'; else mkdir later; sleep 600; fi"#);
+    // Adding to this corpus blocks forever, so the swarm cannot print its report by itself.
+    let line = "swarm --seeds 1 -w echo --check-timeout 600 --checker checker --json report.json --corpus corpus";
+    let mut command = folder.command();
+    command.args(line.split(' ')).env("GLOOMERS_GRACE_PERIOD", "0").stdout(Stdio::piped()).stderr(Stdio::piped());
+    let swarm = command.spawn().expect("gloomers starts");
+    poll_until("the shrinker", || folder.join("later").exists().then_some(()));
+    std::fs::remove_file(folder.join("corpus")).ok();
+    assert!(Command::new("mkfifo").arg(folder.join("corpus")).status().expect("mkfifo is installed").success());
+
+    kill_process(Pid::from_child(&swarm), Signal::INT).expect("gloomers is running");
+    let Outcome { status, stdout, .. } = Outcome::wait_for(swarm);
+    assert!(status == 130 && stdout.contains("\nfailures        1\n"), "{stdout}");
+    assert!(folder.read("report.json").contains("\"checker"));
+}
+
+#[test]
 fn an_invalid_grace_period_is_refused() {
     let folder = folder();
     assert_eq!(Running::start(folder.path(), "-1", "test -w echo --virtual-time").status(), Some(254));

@@ -43,7 +43,7 @@ pub(super) fn merge(arguments: &MergeArguments, output: &mut Output<'_>) -> io::
         supervisor::be_quiet();
     }
     match merge_files(&arguments.files) {
-        Ok(report) => export::deliver(&report, &arguments.report, output),
+        Ok(report) => export::deliver(&report, None, &arguments.report, output),
         Err(rejection) => reject(&rejection, output),
     }
 }

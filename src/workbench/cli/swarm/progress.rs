@@ -17,7 +17,7 @@ use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::slow::SlowSeeds;
-use crate::cli::supervisor::progress_delay;
+use crate::cli::supervisor::{progress_delay, unprinted_report};
 use crate::swarm::{FailedCase, Swarm, SwarmEvent};
 
 /// The bounds on the interval between status lines. The interval grows with the elapsed time, to keep logs short.
@@ -105,6 +105,7 @@ impl SwarmProgress {
         match event {
             SwarmEvent::Started { seed, command } => self.counts().slow.start(seed, command, self.elapsed()),
             SwarmEvent::Finished(failure) => self.on_finished(failure),
+            SwarmEvent::Failed(_) => {}
             SwarmEvent::Shrinking => self.counts().is_shrinking = true,
         }
     }
@@ -118,16 +119,16 @@ impl SwarmProgress {
         // `status` takes the same lock.
         drop(counts);
 
+        let announcement = failure.filter(|_| is_first_of_kind).map(ToString::to_string).unwrap_or_default();
+        // A forced exit prints the failures so far, even while other tests are still running.
+        unprinted_report().extend(announcement.bytes());
+
         match &self.display {
             ProgressMode::Bar(bar) => {
                 bar.set_message(self.status());
                 bar.inc(1);
             }
-            ProgressMode::Lines => {
-                if is_first_of_kind && let Some(failure) = failure {
-                    print(&failure.to_string());
-                }
-            }
+            ProgressMode::Lines => print(&announcement),
             ProgressMode::Hidden => {}
         }
     }

@@ -36,6 +36,7 @@ fn with_kinds(tests: &[&str], known: &[&str]) -> SwarmReport {
             aliases: Aliases::default(),
             failure: anomaly.into(),
             story: Vec::new(),
+            finding: None,
         }
     };
     let mut failures = Vec::new();
@@ -86,7 +87,7 @@ fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> Sw
 fn a_kind_lists_only_its_first_seeds() {
     assert_eq!(summaries(&report(1, 1, 1..=5)), ["unclassified, seeds 1, 2, 3, 4, 5"]);
     let text = report(1, 1, 1..=6).to_string();
-    assert!(text.ends_with("\nfailures        6\n  6 tests       unclassified, seeds 1, 2, 3, 4, 5, …\n"), "{text}");
+    assert!(text.contains("\nfailures        6\n  6 tests       unclassified, seeds 1, 2, 3, 4, 5, …\n"), "{text}");
 }
 
 #[test]
@@ -102,6 +103,26 @@ fn the_example_of_a_kind_is_the_shortest_test_with_the_fewest_faults_outside_the
     let shrunk = r#"{"seed": 3, "command": "", "failure": "", "tries": 1, "untried_faults": ["pause"]}"#;
     report.failures[2].shrunk = serde_json::from_str(shrunk).expect("a shrunk test");
     assert!(report.to_string().contains("; seed 1 fails without pause)"), "{report}");
+}
+
+#[test]
+fn a_failed_swarm_ends_with_its_totals_and_its_first_new_finding_however_many_kinds_it_has() {
+    for count in [1, 5, MAX_KINDS + 1] {
+        let kinds: Vec<_> = (0..=count).map(|number| format!("facts:bug-{number}")).collect();
+        let text = with_kinds(&kinds.iter().map(String::as_str).collect::<Vec<_>>(), &["facts:bug-0"]).to_string();
+        let (_, ending) = text.split_once("\nworkload ").expect("the report has totals");
+        assert!(ending.lines().count() < 24 && ending.contains("\nfailures "), "{text}");
+        assert!(ending.contains("\nbug-1\n") && ending.ends_with("\ngloomers test --seed 2\n"), "{text}");
+        assert!(!text.contains("valid test"), "{text}");
+    }
+}
+
+#[test]
+fn a_passed_swarm_says_what_passed_and_has_no_ranking_under_a_challenge() {
+    let plain = report(1, 1, []).to_string();
+    assert!(plain.contains("valid test") && plain.ends_with("\nThe nodes passed 32 of 33 echo tests.\n"), "{plain}");
+    let text = SwarmReport { options: "echo --challenge 1 --rate 5".into(), ..report(1, 1, []) }.to_string();
+    assert!(!text.contains("valid test") && text.ends_with(" 32 of 33 variants of challenge 1.\n"), "{text}");
 }
 
 #[test]

@@ -2,13 +2,17 @@
 
 use std::fmt::{self, Write as _};
 
+use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::words::counted;
+use gossip_gloomers_runtime::time::Duration;
 
 use super::{Measured, SwarmReport};
 use crate::report::markdown;
+use crate::report::print::MAX_LAST_ROWS;
+use crate::report::screen::Screen;
 use crate::swarm::groups::{self, KindGroup, Standing};
-use crate::swarm::rows::{markdown_paragraph, write_command, write_row};
+use crate::swarm::rows::{Rows, markdown_paragraph};
 use crate::swarm::seeds::UNLIMITED;
 use crate::swarm::undecided::UndecidedCase;
 
@@ -21,35 +25,40 @@ const MAX_PRINTED: usize = 10;
 pub(super) const MAX_KINDS: usize = 40;
 
 /// Writes an example of each kind that is printed in full, and the next steps if there is a new kind.
-fn write_examples(f: &mut fmt::Formatter<'_>, groups: &[KindGroup<'_>]) -> fmt::Result {
+fn write_examples(rows: &mut Rows, groups: &[KindGroup<'_>]) {
     for group in groups::detailed(groups) {
-        writeln!(f, "{group}")?;
+        group.write(rows);
+        rows.add_line("");
     }
     if groups.iter().any(|group| group.standing == Standing::New) {
-        writeln!(f, "A swarm does not save run folders. Run one of the commands above for a full report.")?;
-        writeln!(
-            f,
-            "To see seed N, add --first-seed N --seeds 1, without --shard. To set a kind aside, add --known KIND.\n"
-        )?;
+        rows.add_line("A swarm does not save run folders. Run one of the commands above for a full report.");
+        rows.add_line(
+            "To see seed N, add --first-seed N --seeds 1, without --shard. To set a kind aside, add --known KIND.",
+        );
+        rows.add_line("");
     }
-    Ok(())
 }
 
-/// Writes the valid tests that are worst by one `criterion`, each with its value and its command, if there are any.
-fn write_ranking<T>(
-    f: &mut fmt::Formatter<'_>,
-    criterion: &str,
-    tests: &[Measured<T>],
-    format_value: fn(&T) -> String,
-) -> fmt::Result {
-    if !tests.is_empty() {
-        writeln!(f, "valid tests with {criterion}")?;
+/// Writes the valid test that is worst by one `criterion`, with its value and its command, if there is one.
+fn write_worst<T>(rows: &mut Rows, criterion: &str, ranking: &[Measured<T>], format_value: fn(&T) -> String) {
+    if let Some(Measured { case, value }) = ranking.first() {
+        rows.add_line(&format!("the valid test with {criterion}"));
+        rows.add(&format!("  seed {}", case.seed), format_value(value));
+        rows.add_command(&case.command);
     }
-    for Measured { case, value } in tests {
-        write_row(f, &format!("  seed {}", case.seed), format_value(value))?;
-        write_command(f, &case.command)?;
+}
+
+/// Writes a row for each of the first kinds.
+fn write_kinds(rows: &mut Rows, groups: &[KindGroup<'_>]) {
+    for group in groups.iter().take(MAX_KINDS) {
+        rows.add(&format!("  {}", group.size()), group.summary());
     }
-    Ok(())
+}
+
+fn write_duration(rows: &mut Rows, took: Option<Duration>) {
+    if let Some(took) = took {
+        rows.add("took", format_args!("{:.1} s", took.as_secs_f64()));
+    }
 }
 
 impl SwarmReport {
@@ -180,83 +189,146 @@ impl SwarmReport {
     }
 
     /// Writes the valid tests with the worst performance, and a blank line if there are any.
-    fn write_worst_tests(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_ranking(f, "the highest stable latency", &self.stalest, |ms| format!("{ms} ms"))?;
-        write_ranking(f, "the most server messages per operation", &self.costliest, |count| format!("{count:.2}"))?;
+    fn write_worst_tests(&self, rows: &mut Rows) {
+        write_worst(rows, "the highest stable latency", &self.stalest, |ms| format!("{ms} ms"));
+        write_worst(rows, "the most server messages per operation", &self.costliest, |count| format!("{count:.2}"));
         if !self.stalest.is_empty() || !self.costliest.is_empty() {
-            writeln!(f)?;
+            rows.add_line("");
         }
-        Ok(())
     }
 
     /// Writes the rows that say what was tested, and how much.
-    fn write_totals(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_totals(&self, rows: &mut Rows) {
         for program in &self.tested {
-            write_row(f, "tested", one_line(program))?;
+            rows.add("tested", one_line(program));
         }
-        write_row(f, "workload", &self.workload)?;
-        write_row(f, "seeds", self.describe_seeds())?;
-        write_row(f, "operations", self.operations)?;
+        rows.add("workload", &self.workload);
+        rows.add("seeds", self.describe_seeds());
+        rows.add("operations", self.operations);
         if let Some(succeeded) = self.succeeded {
-            write_row(f, "succeeded", succeeded)?;
+            rows.add("succeeded", succeeded);
         }
-        Ok(())
     }
 
-    /// Writes the number of failures, a row for each of the first kinds, and the notes.
-    fn write_failure_table(&self, f: &mut fmt::Formatter<'_>, groups: &[KindGroup<'_>]) -> fmt::Result {
-        write_row(f, "failures", format_args!("{}{}", self.failures.len(), self.known_clause()))?;
-        for group in groups.iter().take(MAX_KINDS) {
-            write_row(f, &format!("  {}", group.size()), group.summary())?;
-        }
+    fn write_failure_count(&self, rows: &mut Rows) {
+        rows.add("failures", format_args!("{}{}", self.failures.len(), self.known_clause()));
+    }
+
+    fn write_notes(&self, rows: &mut Rows, groups: &[KindGroup<'_>]) {
         for note in self.notes_below_table(groups) {
-            write_row(f, "  note", note)?;
+            rows.add("  note", note);
         }
-        Ok(())
     }
 
     /// Writes the rows on everything that the swarm left undecided, did not reach or cannot replay.
-    fn write_caveats(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_caveats(&self, rows: &mut Rows) {
         if self.undecided > 0 {
-            write_row(f, "undecided", self.undecided)?;
+            rows.add("undecided", self.undecided);
         }
         if let Some(case) = &self.undecided_case {
-            case.write(f)?;
+            case.write(rows);
         }
 
         if !self.undecided_corpus.is_empty() {
-            write_row(f, "corpus", format_args!("{} had no verdict", counted(self.undecided_corpus.len(), "test")))?;
+            rows.add("corpus", format_args!("{} had no verdict", counted(self.undecided_corpus.len(), "test")));
         }
         for case in self.printed_corpus() {
-            case.write(f)?;
+            case.write(rows);
         }
 
         if let Some(coverage) = &self.assertions {
-            write!(f, "{coverage}")?;
+            coverage.write(rows);
         }
         if self.inexact > 0 {
             let reason = "depended on the real clock and may not replay exactly";
-            write_row(f, "not exact", format_args!("{} {reason}", counted(self.inexact, "test")))?;
+            rows.add("not exact", format_args!("{} {reason}", counted(self.inexact, "test")));
         }
 
         if let Some(reason) = self.why_incomplete() {
-            write_row(f, "incomplete", reason)?;
+            rows.add("incomplete", reason);
         }
         if let Some(reason) = self.why_untested() {
-            write_row(f, "no verdict", reason)?;
+            rows.add("no verdict", reason);
         }
-        Ok(())
+    }
+
+    /// Formats the report that `gloomers swarm` prints: an example of each kind of failure, the figures, and then the
+    /// first new finding or what has passed. `took` is the duration of the swarm, if it has just run.
+    #[must_use]
+    pub fn to_text(&self, screen: Screen, took: Option<Duration>) -> String {
+        let groups = self.groups();
+        let mut rows = Rows::new(screen);
+        write_examples(&mut rows, &groups);
+        if groups.first().is_some_and(|group| group.standing == Standing::New) {
+            return rows.text + &self.ending_of_failure(&groups, screen, took);
+        }
+
+        if groups.is_empty() && self.challenge().is_none() {
+            self.write_worst_tests(&mut rows);
+        }
+        self.write_figures(&mut rows, &groups, took);
+        if self.verdict() == Verdict::True {
+            rows.add_line(&self.describe_pass());
+        }
+        rows.text
+    }
+
+    fn write_figures(&self, rows: &mut Rows, groups: &[KindGroup<'_>], took: Option<Duration>) {
+        self.write_totals(rows);
+        self.write_caveats(rows);
+        self.write_failure_count(rows);
+        write_kinds(rows, groups);
+        self.write_notes(rows, groups);
+        write_duration(rows, took);
+    }
+
+    /// Formats the figures and the finding of the first kind. If they do not fit on one screen, the table of kinds, the
+    /// notes and the caveats move above the totals.
+    fn ending_of_failure(&self, groups: &[KindGroup<'_>], screen: Screen, took: Option<Duration>) -> String {
+        // The end of piped output is often read with `tail`.
+        let terminal = screen.or_small_terminal();
+        let closing = groups[0].closing();
+
+        let mut details = Rows::new(screen);
+        let mut figures = Rows::new(screen);
+        self.write_figures(&mut figures, groups, took);
+        if terminal.rows(&figures.text) + closing.rows_of_gist(terminal) > MAX_LAST_ROWS {
+            details.add("kinds", groups.len());
+            write_kinds(&mut details, groups);
+            self.write_notes(&mut details, groups);
+            self.write_caveats(&mut details);
+
+            figures = Rows::new(screen);
+            self.write_totals(&mut figures);
+            self.write_failure_count(&mut figures);
+            write_duration(&mut figures, took);
+        }
+
+        let free_rows = MAX_LAST_ROWS.saturating_sub(terminal.rows(&figures.text));
+        details.text + &figures.text + &closing.fitted(terminal, free_rows)
+    }
+
+    /// Returns the ID of the swarm's challenge, which follows the workload in the stored options.
+    fn challenge(&self) -> Option<&str> {
+        let (_workload, others) = self.options.split_once(' ')?;
+        others.strip_prefix("--challenge ")?.split(' ').next()
+    }
+
+    /// Says which tests have passed, in a swarm without a new failure.
+    fn describe_pass(&self) -> String {
+        let subject = match self.challenge() {
+            Some(id) => format!("{} of challenge {id}", counted(self.tests, "variant")),
+            None => counted(self.tests, &format!("{} test", self.workload)),
+        };
+        // An unchecked failure is among the undecided tests too.
+        let known_failures = self.failures.iter().filter(|failed| !failed.is_unchecked).count();
+        let passed = self.tests.saturating_sub(self.undecided + known_failures);
+        format!("The nodes passed {passed} of {subject}.")
     }
 }
 
-/// Formats the report that `gloomers swarm` prints: an example of each kind of failure, then the figures.
 impl fmt::Display for SwarmReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let groups = self.groups();
-        write_examples(f, &groups)?;
-        self.write_worst_tests(f)?;
-        self.write_totals(f)?;
-        self.write_caveats(f)?;
-        self.write_failure_table(f, &groups)
+        f.write_str(&self.to_text(Screen::Redirected, None))
     }
 }
