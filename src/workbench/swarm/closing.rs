@@ -21,7 +21,11 @@ pub struct FindingText {
 
 impl FindingText {
     pub(super) fn of(finding: &Explanation) -> Self {
-        let gist = finding.split(|_| true).gist;
+        let mut gist = finding.split(|_| true).gist;
+        // A title alone may not even name the operation.
+        if gist.hints.is_empty() && gist.steps.is_empty() {
+            gist.steps.clone_from(&finding.steps);
+        }
         Self { lines: ReportLine::texts(&finding.lines(MAX_LINES)), gist: ReportLine::texts(&gist.lines(MAX_LINES)) }
     }
 
