@@ -39,6 +39,9 @@ impl<'a> FinishedTest<'a> {
         let setting = setting(config, &outcome);
         if outcome.crashes.is_empty() {
             add_node_remarks(&mut outcome, &setting);
+        } else if outcome.journal.has_replays() {
+            // Without a crash, the judge adds this remark.
+            outcome.extended.remarks.push(Remark::Replays);
         }
         Self { config, outcome, setting }
     }

@@ -298,6 +298,12 @@ impl TestConfig {
         self.duplication > 0.0 || self.old_copies > 0.0 || self.late > 0.0
     }
 
+    /// Returns whether the seed replays old messages to a node that is cut off. A plan has a step for each replay
+    /// instead, so the plans of releases that had no replays keep their runs.
+    pub(crate) fn replays_at_random(&self) -> bool {
+        self.old_copies > 0.0 && self.scenario.plan().is_none()
+    }
+
     /// Returns whether the nodes get disks unless `--durable=false` is given. The nemesis may kill all nodes at once,
     /// and without disks the built-in nodes would then lose acknowledged writes. A disk fault needs a disk.
     pub fn has_disks_by_default(&self) -> bool {

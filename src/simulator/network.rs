@@ -22,6 +22,7 @@ mod node_lines;
 mod old_copies;
 mod output;
 mod packet_faults;
+mod replays;
 mod restart;
 mod selection;
 mod socket_links;
@@ -46,6 +47,7 @@ use message_faults::MessageFaults;
 use node_lines::MutedOutput;
 use old_copies::OldCopies;
 use output::{Copies, Written};
+use replays::Replays;
 use smallvec::SmallVec;
 use summary::TrafficSummary;
 
@@ -101,6 +103,8 @@ pub struct Message {
     pub(crate) from: Option<usize>,
     /// The message's entry in the journal, if it was recorded.
     slot: Option<Slot>,
+    /// Whether this is a copy that no partition drops. See [`MessageFault::ReplayedAfter`].
+    is_replay: bool,
 }
 
 impl Message {
@@ -202,6 +206,7 @@ pub struct Network {
     faults: MessageFaults,
     late: LateMessages,
     old_copies: OldCopies,
+    replays: Replays,
     delays: Delays,
     participants: HashMap<Rc<str>, Participant>,
     receivers: Vec<Receiver>,
@@ -240,6 +245,7 @@ impl Network {
             faults: MessageFaults::default(),
             late: LateMessages::new(seed),
             old_copies: OldCopies::new(seed),
+            replays: Replays::new(seed),
             delays: Delays::default(),
             participants: HashMap::new(),
             receivers: Vec::new(),
@@ -368,6 +374,7 @@ impl Network {
             deadline: now,
             from: from.receiver(),
             slot: None,
+            is_replay: false,
         };
         self.next_id += 1;
         Ok((message, body_without_list))

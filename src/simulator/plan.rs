@@ -91,6 +91,12 @@ impl FinishedRun<'_> {
             // The seed repeats the random faults. Only the scenario's own steps that select a message must be added.
             let untimed_steps = self.config.scenario.steps().iter().filter(|step| !step.action.is_timed());
             steps.extend(untimed_steps.cloned());
+            if self.config.replays_at_random() && self.outcome.journal.has_replays() {
+                // A plan draws no replays, so it lists them in every style.
+                steps.retain(|step| !step.action.is_replay());
+                let listed = messages::steps(self, Messages::InPeriods, &[], &settings);
+                steps.extend(listed.into_iter().filter(|step| step.action.is_replay()));
+            }
         } else {
             // Each fault of a message gets its own step, which replaces the step that caused that fault in the run.
             steps.retain(|step| !is_replaced_by_listed_messages(&step.action, style));

@@ -286,6 +286,9 @@ fn create_network(config: &TestConfig) -> Network {
     let mut network = Network::new(config.conditions(), config.seed);
     network.delay(Delays::new(config.jitter, config.seed, NETWORK_JITTER_STREAM));
     network.send_old_copies(config.old_copies, config.nodes.len());
+    if config.replays_at_random() {
+        network.replay_at_random(config.old_copies, config.nodes.len());
+    }
     if config.has_reliable_setup {
         network.lose(0.0);
         network.spare_setups();

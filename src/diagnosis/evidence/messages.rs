@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::network::{MessageRecord, RequestId, Stderr, StepEffect};
+use gossip_gloomers_simulator::network::{Fate, MessageRecord, RequestId, Stderr, StepEffect};
 use gossip_gloomers_simulator::services::Services;
 
 use super::Evidence;
@@ -205,6 +205,12 @@ impl<'a> Evidence<'a> {
     /// Returns whether any program sent data over its own sockets.
     pub(crate) fn has_socket_data(&self) -> bool {
         !self.journal.transfers().is_empty()
+    }
+
+    /// Returns whether the second copy of a message arrived while its link was cut, as a replayed copy does.
+    pub(crate) fn has_copy_past_cut(&self, record: &MessageRecord) -> bool {
+        let [_, (arrival, Fate::Delivered)] = record.fates[..] else { return false };
+        self.faults().partition_at(&record.src, &record.dest, self.us(arrival)).is_some()
     }
 
     pub(crate) fn has_crashed(&self, host: &str) -> bool {

@@ -115,7 +115,7 @@ fn is_test_step(evidence: &Evidence<'_>, event: &Event<'_>) -> bool {
 /// Returns the last arrival of a message that was postponed by a step or repeated, if it came late enough.
 fn late_arrival<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>, record: &'a MessageRecord) -> Option<SlottedEvent<'a>> {
     let causes_late_arrival = |effect| matches!(effect, StepEffect::Postponed | StepEffect::Duplicated);
-    let min_delay = if evidence.step_effects(record.id).any(causes_late_arrival) {
+    let min_delay = if evidence.step_effects(record.id).any(causes_late_arrival) || evidence.has_copy_past_cut(record) {
         MIN_NOTABLE_DELAY
     } else if record.is_duplicated {
         MIN_AGE_OF_OLD_MESSAGE

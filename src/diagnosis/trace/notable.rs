@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::facts::{NodeRole, reported_role};
-use gossip_gloomers_simulator::network::MessageRecord;
+use gossip_gloomers_simulator::network::{MessageRecord, StepEffect};
 
 use super::event::{Event, EventKind, MIN_AGE_OF_OLD_MESSAGE, messages_in};
 use crate::evidence::Evidence;
@@ -16,6 +16,9 @@ const SILENCE_FACTOR: u32 = 5;
 const MIN_GAPS_FOR_MEDIAN: usize = 6;
 /// A message is also unusual if its link carries its type at most this often.
 const MAX_RARE: usize = 2;
+
+/// The maximum number of replayed messages in a story. They are two whole replays, which a shrunk plan rarely exceeds.
+const MAX_REPLAYED: usize = 16;
 
 /// A request that is younger than this at the time of the failure may simply be in progress.
 const MIN_WAIT: Duration = Duration::from_millis(500);
@@ -72,6 +75,20 @@ pub(super) fn old_arrivals(events: &[Event<'_>]) -> Vec<UnusualMessage> {
         }
     }
     arrivals
+}
+
+/// Returns the latest arrivals of the copies that passed a cut or that a step asked for, first those at the `nodes`.
+pub(super) fn replayed_arrivals(evidence: &Evidence<'_>, events: &[Event<'_>], nodes: &BTreeSet<String>) -> Vec<usize> {
+    let mut arrivals = Vec::new();
+    for (position, event) in events.iter().enumerate().rev() {
+        let Some(record) = event.late_message() else { continue };
+        let is_planned = evidence.step_effects(record.id).any(|effect| effect == StepEffect::Duplicated);
+        if is_planned || evidence.has_copy_past_cut(record) {
+            arrivals.push((position, record));
+        }
+    }
+    arrivals.sort_by_key(|(_, record)| !nodes.contains(&*record.dest));
+    arrivals.into_iter().take(MAX_REPLAYED).map(|(position, _)| position).collect()
 }
 
 fn link_and_type(message: &MessageRecord) -> (&str, &str, &str) {

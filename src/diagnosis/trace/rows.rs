@@ -135,6 +135,9 @@ impl<'a> RowWriter<'a> {
         if let Some(id) = event.id() {
             labels.extend(self.evidence.step_effects(id).filter_map(effect_label).map(str::to_owned));
         }
+        if event.late_message().is_some_and(|record| self.evidence.has_copy_past_cut(record)) {
+            labels.push("a copy that was already past the cut".to_owned());
+        }
         labels
     }
 

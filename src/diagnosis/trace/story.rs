@@ -1,7 +1,8 @@
 //! Picks the few events of a large run that lead up to its failure. The story claims no cause.
 //!
 //! The cited events come first. The faults, the changes of role, the path of a lost write, the unusual messages and the
-//! old ones then take turns to add a row, each starting with the event that is nearest to the cited ones.
+//! old ones then take turns to add a row, each starting with the event that is nearest to the cited ones. Replayed
+//! messages get further rows, because the failure may need each of them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +20,7 @@ use super::{events, notable};
 use crate::evidence::Evidence;
 use crate::words::counted;
 
-/// The maximum number of rows. The report on a crash also needs room for a stack trace.
+/// The maximum number of other rows. The report on a crash also needs room for a stack trace.
 const MAX_ROWS: usize = 20;
 const MAX_ROWS_OF_CRASH: usize = 16;
 /// The maximum number of rows for cited events.
@@ -223,6 +224,7 @@ fn select(
     let max_rows = if failure.is_crash { MAX_ROWS_OF_CRASH } else { MAX_ROWS };
     let candidates: [&[usize]; 6] = [&faults, &leads.write_copies, &leads.write_context, &old, &unusual, &role_changes];
     take_turns(&mut positions, &candidates, max_rows);
+    positions.extend(notable::replayed_arrivals(evidence, events, &subject.nodes));
     if positions == cited {
         return None;
     }

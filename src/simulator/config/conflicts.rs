@@ -5,7 +5,7 @@ use std::num::NonZeroU16;
 
 use super::{NodeSource, TestConfig};
 use crate::network::jitter::Jitter;
-use crate::network::{DeliveryMode, MAX_CLIENT_PROGRAMS, MessageFault};
+use crate::network::{DeliveryMode, MAX_CLIENT_PROGRAMS};
 use crate::scenario::ScenarioAction;
 use crate::services::Services;
 use crate::workload::WorkloadKind;
@@ -153,7 +153,7 @@ impl TestConfig {
     fn repeats_messages(&self) -> bool {
         let has_repeat_step = self.scenario.steps().iter().any(|step| {
             let ScenarioAction::Message { message_fault, .. } = step.action else { return false };
-            matches!(message_fault, MessageFault::Duplicated | MessageFault::RepeatedAfter(_))
+            message_fault.copies()
         });
         self.duplication > 0.0 || self.old_copies > 0.0 || has_repeat_step
     }

@@ -22,6 +22,10 @@ pub(super) fn collect(outcome: &Outcome, config: &TestConfig, mode: Mode, assess
     }
     remarks.extend(assessment.results.workload.caveats().into_iter().map(Remark::NotChecked));
 
+    if !assessment.is_valid() && outcome.journal.has_replays() {
+        remarks.push(Remark::Replays);
+    }
+
     // A pass says nothing about data races between threads that were never preempted.
     if assessment.verdict == Verdict::True && outcome.threads == Threads::NotPreempted {
         remarks.push(if config.processors == 1 { Remark::NotPreempted } else { Remark::NoPreemptionPoint });

@@ -16,6 +16,8 @@ pub enum MessageFault {
     Postponed(Duration),
     /// A copy of the message enters the network this long after the original.
     RepeatedAfter(Duration),
+    /// The same, but no partition drops the copy, as if it were already past the cut.
+    ReplayedAfter(Duration),
     /// seq-kv answers the message from the state that is this many writes old, as far as its consistency allows.
     Stale(u64),
 }
@@ -35,10 +37,15 @@ pub enum StepEffect {
 }
 
 impl MessageFault {
+    /// Returns whether the fault gives the message a second copy.
+    pub const fn copies(self) -> bool {
+        matches!(self, Self::Duplicated | Self::RepeatedAfter(_) | Self::ReplayedAfter(_))
+    }
+
     pub(super) const fn effect(self) -> StepEffect {
         match self {
             Self::Dropped => StepEffect::Dropped,
-            Self::Duplicated | Self::RepeatedAfter(_) => StepEffect::Duplicated,
+            Self::Duplicated | Self::RepeatedAfter(_) | Self::ReplayedAfter(_) => StepEffect::Duplicated,
             Self::Delayed(_) => StepEffect::Delayed,
             Self::Postponed(_) => StepEffect::Postponed,
             Self::Stale(_) => StepEffect::StaleRequest,
@@ -50,6 +57,7 @@ impl MessageFault {
         match self {
             Self::Dropped => "lose",
             Self::Duplicated | Self::RepeatedAfter(_) => "repeat",
+            Self::ReplayedAfter(_) => "replay",
             Self::Postponed(_) => "postpone",
             Self::Delayed(_) => "delay",
             Self::Stale(_) => "stale",

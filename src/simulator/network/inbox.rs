@@ -303,6 +303,6 @@ impl Inbox {
     }
 
     fn is_blocked(&self, message: &Message) -> bool {
-        message.from.is_some_and(|from| self.blocked.contains(&from))
+        !message.is_replay && message.from.is_some_and(|from| self.blocked.contains(&from))
     }
 }

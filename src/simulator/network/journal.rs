@@ -295,6 +295,11 @@ impl Journal {
         self.transfers.len() == MAX_RECORDS
     }
 
+    /// Returns whether any recorded message was replayed. The journal of a stored run does not know that.
+    pub fn has_replays(&self) -> bool {
+        self.choices.iter().any(|(_, choice)| matches!(choice, MessageFault::ReplayedAfter(_)))
+    }
+
     /// Returns the muted nodes, in the order in which they were muted.
     #[must_use]
     pub fn mutes(&self) -> &[MuteRecord] {

@@ -35,7 +35,7 @@ pub fn log_uniform_ms([min, max]: [u32; 2], rng: &mut ChaCha8Rng) -> Duration {
 }
 
 /// One copy of a message that has yet to enter the network.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct KeptMessage {
     pub(super) message: Message,
     latency: Duration,

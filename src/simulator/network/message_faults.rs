@@ -134,6 +134,10 @@ impl Network {
                 MessageFault::Dropped => return self.settle(message.slot, now, Fate::Lost),
                 MessageFault::Duplicated => copies.repeated_after = Some(Duration::ZERO),
                 MessageFault::RepeatedAfter(after) => copies.repeated_after = Some(after),
+                MessageFault::ReplayedAfter(after) => {
+                    copies.repeated_after = Some(after);
+                    copies.is_replay = true;
+                }
                 MessageFault::Postponed(wait) => copies.postponed_by = wait,
                 MessageFault::Delayed(latency) => message.deadline = now + latency,
                 MessageFault::Stale(age) => message.staleness = Some(age),
@@ -154,9 +158,10 @@ impl Network {
             self.record_choice(message, MessageFault::Postponed(copies.postponed_by));
         }
         if let Some(after) = copies.repeated_after
-            && !after.is_zero()
+            && (copies.is_replay || !after.is_zero())
         {
-            self.record_choice(message, MessageFault::RepeatedAfter(after));
+            let fault = if copies.is_replay { MessageFault::ReplayedAfter } else { MessageFault::RepeatedAfter };
+            self.record_choice(message, fault(after));
         }
     }
 
@@ -196,7 +201,19 @@ impl Network {
         for fault in &scripted {
             self.record_step_effect(message, fault.effect());
         }
+        if let [MessageFault::ReplayedAfter(_)] = scripted[..] {
+            scripted.extend(self.draw_postponement(link));
+        }
         scripted
+    }
+
+    /// Makes the random draws for a message that a step replays, and returns only its postponement. A plan lists the
+    /// replays of a run even if it leaves the other faults to the seed, so those draws must stay as they were.
+    fn draw_postponement(&mut self, link: Link) -> Option<MessageFault> {
+        let counts = self.faults.counts;
+        let drawn = self.draw_faults(link);
+        self.faults.counts = counts;
+        drawn.into_iter().find(|fault| matches!(fault, MessageFault::Postponed(_)))
     }
 
     /// Returns the faults that were planned for the latest message on a link, and marks them as applied.
@@ -246,6 +263,7 @@ impl Network {
         self.lose(0.0);
         self.conditions.duplication = 0.0;
         self.old_copies.end();
+        self.replays.end();
         self.late.end();
     }
 }

@@ -1,9 +1,12 @@
 //! Follows some messages between two nodes with a copy of an earlier message of the same link and type.
 //!
 //! Many bugs need an old vote or acknowledgment to arrive just when its receiver waits for one again. A new message
-//! shows that the receiver expects its type now, so the copy needs no other aim.
+//! shows that the receiver expects its type now, so the copy needs no other aim. A node that is cut off gets no new
+//! message, so it gets [replays](super::replays) instead.
 
+use std::cell::Cell;
 use std::collections::HashMap;
+use std::rc::Rc;
 
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -26,20 +29,22 @@ const SAMPLE_SIZE: usize = 16;
 const MAX_SAMPLED_BYTES: usize = 32 << 20;
 
 /// The time from a message to the copy that follows it. A plan repeats the run only if the copy waits for a later time.
-const GAP: Duration = Duration::from_micros(1);
+pub(super) const GAP: Duration = Duration::from_micros(1);
 
 /// A message that may be copied later.
-#[derive(Debug)]
-struct SampledMessage {
-    copy: KeptMessage,
+#[derive(Debug, Clone)]
+pub(super) struct SampledMessage {
+    pub(super) copy: KeptMessage,
     /// When the message entered the network, after any postponement or lag.
-    entered: Time,
+    pub(super) entered: Time,
     /// The place that a `repeat` step would have given the copy.
     place: QueuePlace,
+    /// Whether the message has got its one copy. A sample and the candidates for a replay share this flag.
+    is_copied: Rc<Cell<bool>>,
 }
 
 impl SampledMessage {
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         size_of::<Self>() + self.copy.message.body.len()
     }
 }
@@ -97,7 +102,6 @@ impl OldCopies {
 
         let original = originals.swap_remove(index);
         self.sampled_bytes -= original.bytes();
-        self.sent += 1;
         Some(original)
     }
 
@@ -137,18 +141,30 @@ impl Network {
             self.send_copy(original, now + GAP);
         }
 
-        // A message has at most one copy.
-        if copies.repeated_after.is_none() {
+        self.replay_if_cut_off(link.from, now);
+
+        // A message has at most one copy. One that a step replays is still sampled, as it was in the recorded run.
+        if copies.repeated_after.is_none() || copies.is_replay {
             let entered = now + copies.postponed_by + self.links.lag(link.from, link.to);
             let copy = KeptMessage::new(message.clone(), now);
             let place = self.late.reserve_place();
-            self.old_copies.offer(series, SampledMessage { copy, entered, place });
+            let original = SampledMessage { copy, entered, place, is_copied: Rc::new(Cell::new(copies.is_replay)) };
+            self.remember_for_replay(link, &original);
+            self.old_copies.offer(series, original);
         }
     }
 
-    /// Lets a copy enter the network `at` a time, and records it as the `repeat` step that has the same effect.
-    fn send_copy(&mut self, SampledMessage { copy, entered, place }: SampledMessage, at: Time) {
-        self.record_choice(&copy.message, MessageFault::RepeatedAfter(at.since(entered)));
+    /// Lets a copy enter the network `at` a time, and records it as the step that has the same effect. Does nothing
+    /// if the message has been copied before.
+    pub(super) fn send_copy(&mut self, SampledMessage { copy, entered, place, is_copied }: SampledMessage, at: Time) {
+        if is_copied.get() {
+            return;
+        }
+        is_copied.set(true);
+        self.old_copies.sent += 1;
+
+        let fault = if copy.message.is_replay { MessageFault::ReplayedAfter } else { MessageFault::RepeatedAfter };
+        self.record_choice(&copy.message, fault(at.since(entered)));
         self.record_duplicate(&copy.message);
         self.late.postpone_in_place(copy, at, place);
     }

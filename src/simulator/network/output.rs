@@ -13,6 +13,8 @@ pub(super) struct Copies {
     pub(super) postponed_by: Duration,
     /// The time from the original to the second copy, if there is one.
     pub(super) repeated_after: Option<Duration>,
+    /// Whether the second copy passes partitions.
+    pub(super) is_replay: bool,
 }
 
 /// A message that has been sent and is not in its receiver's queue yet.
@@ -95,7 +97,8 @@ impl Network {
         self.follow_with_old_copy(&message, copies, now);
         if let Some(after) = copies.repeated_after {
             self.record_duplicate(&message);
-            self.admit(message.clone(), copies.postponed_by.saturating_add(after), now);
+            let copy = Message { is_replay: copies.is_replay, ..message.clone() };
+            self.admit(copy, copies.postponed_by.saturating_add(after), now);
         }
         self.admit(message, copies.postponed_by, now);
     }

@@ -50,8 +50,12 @@ impl PacketFaults {
 
         let mut faults = Faults::new();
         for fault in planned {
+            // Only messages can be replayed.
+            if matches!(fault, MessageFault::ReplayedAfter(_)) {
+                continue;
+            }
             // TCP never delivers data twice.
-            let applies = is_datagram || !matches!(fault, MessageFault::Duplicated | MessageFault::RepeatedAfter(_));
+            let applies = is_datagram || !fault.copies();
             self.met.insert((position, fault), applies);
             if applies {
                 faults.push(fault);

@@ -162,7 +162,7 @@ fn faults_of(record: &MessageRecord, mut choices: Vec<MessageFault>, style: Mess
         return vec![MessageFault::Dropped];
     }
 
-    let has_late_copy = choices.iter().any(|choice| matches!(choice, MessageFault::RepeatedAfter(_)));
+    let has_late_copy = choices.iter().any(|choice| choice.copies());
     if record.is_duplicated && !has_late_copy {
         choices.push(MessageFault::Duplicated);
     }

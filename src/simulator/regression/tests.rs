@@ -66,7 +66,7 @@ fn every_option_survives_a_file_and_a_corpus() {
 fn a_file_with_a_mistake_is_refused_with_the_reason() {
     assert!(bind(&FILE.replace("= 2\n[", &format!("= {MAX_REPETITIONS}\n["))).is_ok());
     for (old, new, reason) in [
-        ("version = 3", "version = 5", "a later version"),
+        ("version = 3", "version = 6", "a later version"),
         ("time-limit = 1", "", "has no steps"),
         ("[test]", "[tests]", "not a regression test"),
         ("repetitions", "repetition", "line 3: unknown field `repetition`"),

@@ -68,6 +68,10 @@ pub enum MessageChoice {
 }
 
 impl ScenarioAction {
+    pub const fn is_replay(&self) -> bool {
+        matches!(self, Self::Message { message_fault: MessageFault::ReplayedAfter(_), .. })
+    }
+
     /// Returns the fault that this action starts or ends.
     pub const fn fault(&self) -> Option<Fault> {
         match self {

@@ -20,12 +20,13 @@ use super::error::{ActionError, ScenarioError};
 use super::step::{PlanSettings, Scenario, ScenarioStep};
 use crate::nemesis::{Fault, FaultTransition, NemesisAction};
 
-/// The version of the scenario file format. Version 2 added plans, and only a plan states its version, so that earlier
-/// releases can read the other files.
-const VERSION: u64 = 2;
-/// The version that the file of a [regression test](crate::regression) states. Version 3 added two tables before the
-/// steps, and version 4 the needs `write`, `fault` and `limits`.
-pub(crate) const SAVED_VERSION: u64 = 4;
+/// The newest version of the scenario file format. Version 2 added plans, and version 3 the step `replay`. A file
+/// states the lowest version that it needs, so that earlier releases can read it if possible.
+const VERSION: u64 = 3;
+const VERSION_WITHOUT_REPLAYS: u64 = 2;
+/// The newest version of the file of a [regression test](crate::regression). Version 3 added two tables before the
+/// steps, version 4 the needs `write`, `fault` and `limits`, and version 5 replays.
+pub(crate) const SAVED_VERSION: u64 = 5;
 /// The earliest version of a regression test.
 const FIRST_SAVED_VERSION: u64 = 3;
 
@@ -459,7 +460,13 @@ impl Scenario {
     /// Returns the scenario in the file format that [`Scenario::parse`] reads.
     pub fn to_toml(&self) -> String {
         let tables = self.to_tables();
-        if self.plan().is_some() { format!("version = {VERSION}\n\n{tables}") } else { tables }
+        if self.has_replays() {
+            format!("version = {VERSION}\n\n{tables}")
+        } else if self.plan().is_some() {
+            format!("version = {VERSION_WITHOUT_REPLAYS}\n\n{tables}")
+        } else {
+            tables
+        }
     }
 
     /// Returns the tables of the scenario's file, without its version.

@@ -89,6 +89,10 @@ impl Scenario {
         &self.steps
     }
 
+    pub fn has_replays(&self) -> bool {
+        self.steps.iter().any(|step| step.action.is_replay())
+    }
+
     /// Returns the settings of a plan, or `None` if the test's generator chooses the operations.
     pub const fn plan(&self) -> Option<&PlanSettings> {
         self.plan.as_ref()

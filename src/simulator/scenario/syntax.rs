@@ -33,6 +33,7 @@ lose A > B 59          drop the 59th message from A to B, or the next one if the
 lose A > B gossip 2    drop the 2nd message of this type from now on, or the next one if the number is omitted
 repeat A > B 59        deliver that message twice
 repeat A > B after 1s  deliver a copy of that message this much later
+replay A > B after 1s  the same, even through a partition
 postpone A > B by 1s   let that message enter the network this much later, so that others overtake it
 delay A > B 59 by 1s   deliver that message with this latency
 stale A > seq-kv by 2  answer that message from the state that is this many writes old

@@ -95,6 +95,7 @@ fn a_single_message_can_be_dropped_duplicated_or_delayed() {
         ("lose n0 > n1 gossip_ok", [0, 1], OfType("gossip_ok".into(), 1), MessageFault::Dropped),
         ("delay n0 > n1 \"7 by x\" 2 by 0s", [0, 1], OfType("7 by x".into(), 2), MessageFault::Delayed(Duration::ZERO)),
         ("postpone n0 > n1 vote 2 by 0s", [0, 1], OfType("vote".into(), 2), MessageFault::Postponed(Duration::ZERO)),
+        ("replay n0 > n1 after 1s", [0, 1], Next, MessageFault::ReplayedAfter(Duration::from_secs(1))),
         ("repeat n0 > n1 after 1s", [0, 1], Next, MessageFault::RepeatedAfter(Duration::from_secs(1))),
         ("repeat n0 > n1 after 2", [0, 1], OfType("after".into(), 2), MessageFault::Duplicated),
         (
@@ -200,7 +201,7 @@ fn an_error_in_a_file_names_its_location() {
         ("[[step]]\nat = \"1s\"\n", "do"),
         ("[[step]]\nat = \"1s\"\ndo = \"kill n9\"\n", "step 1: there is no node \"n9\""),
         ("[[step]]\nat = \"soon\"\ndo = \"heal\"\n", "step 1: \"soon\" is not a time"),
-        ("version = 3\n[[step]]\nat = 1\n", "written by a later version of gloomers (format 3;"),
+        ("version = 4\n[[step]]\nat = 1\n", "written by a later version of gloomers (format 4;"),
         ("\n[[step]]\nat = \"1s\"\ndo = \"lose n0 > n1 a\"\nuntil = \"1s\"\n", "line 5, step 1: `until` must"),
         ("[[step]]\nat = \"1s\"\ndo = \"heal\"\nas = \"kill\"\n[plan]", "line 4, step 1: `as` must"),
         ("[plan]\nheals = [\"fire\"]\n", "line 2: `heals` must"),

@@ -47,7 +47,9 @@ fn amount(fault: MessageFault) -> String {
     match fault {
         MessageFault::Dropped | MessageFault::Duplicated => String::new(),
         MessageFault::Delayed(time) | MessageFault::Postponed(time) => format!(" by {}", format_duration(time)),
-        MessageFault::RepeatedAfter(time) => format!(" after {}", format_duration(time)),
+        MessageFault::RepeatedAfter(time) | MessageFault::ReplayedAfter(time) => {
+            format!(" after {}", format_duration(time))
+        }
         MessageFault::Stale(writes) => format!(" by {writes}"),
     }
 }

@@ -22,6 +22,8 @@ pub enum Remark {
     MoreWithoutEffect(usize),
     /// The main phase was ended early, because endless loops of messages made the test expensive.
     Shortened,
+    /// A test that did not pass had replayed messages.
+    Replays,
     /// The test ran a plan that has no steps.
     EmptyPlan,
     /// The check for floods stopped the deliveries for this long in all, before the history was complete.
@@ -131,6 +133,10 @@ impl fmt::Display for Remark {
             Self::Shortened => {
                 f.write_str("the main phase was ended early, because the nodes repeated messages without pause")
             }
+            Self::Replays => f.write_str(
+                "old messages were replayed, like copies that were already past a cut; if your transport never \
+                 duplicates a message, test with --old-copies 0 and without `replay` steps",
+            ),
             Self::EmptyPlan => f.write_str("the plan has no steps, so the main phase had no operations"),
             Self::NoOverlap(remedy) => {
                 let remedy = match remedy {

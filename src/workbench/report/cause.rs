@@ -176,6 +176,9 @@ fn describe(step: &ScenarioStep) -> String {
             let writes = counted(usize::try_from(*writes).unwrap_or(usize::MAX), "write");
             format!("  (seq-kv may ignore the last {writes})")
         }
+        ScenarioAction::Message { message_fault: MessageFault::ReplayedAfter(_), .. } => {
+            "  (no cut drops this copy)".to_owned()
+        }
         ScenarioAction::Preempt { .. } => "  (a thread is suspended at that instruction of this build)".to_owned(),
         ScenarioAction::Fault(_)
         | ScenarioAction::Aimed(_)

@@ -21,7 +21,7 @@ use gossip_gloomers_simulator::cluster::assertions::Assertions;
 use gossip_gloomers_simulator::judge::{Failure, FailureKind, Judgement, KnownKinds, Premise, failures_by_kind};
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
-use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
+use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig};
 
 use super::exposure::Exposure;
 use super::failed::{FailedCase, KindFinding};
@@ -463,6 +463,11 @@ pub(super) fn rerun_to_explain(
 
     let test = FinishedTest::new(config, run.outcome);
     explained.finding = finding_of_kind(&test, &run.judgement, kind);
+    if test.outcome.journal.has_replays()
+        && let Some(finding) = &mut explained.finding
+    {
+        finding.listing.push(format!("Note: {}.", Remark::Replays));
+    }
     if wants_story {
         let mut findings = diagnose(&test, &run.judgement).findings;
         findings.show_stall(&test.evidence());

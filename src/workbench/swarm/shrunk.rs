@@ -229,6 +229,9 @@ fn extra_message_faults(config: &TestConfig) -> Vec<ExtraFault> {
     if config.duplication > 0.0 || config.old_copies > 0.0 || message_faults(config).any(is_repeat) {
         faults.push(ExtraFault::of_option("duplication"));
     }
+    if config.scenario.has_replays() {
+        faults.push(ExtraFault::of_option("old-copies"));
+    }
     if config.late > 0.0 || message_faults(config).any(is_postponement) {
         faults.push(ExtraFault::of_option("late"));
     }

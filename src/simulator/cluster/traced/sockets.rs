@@ -33,6 +33,7 @@ impl tracer::Links for SocketLinks {
                 MessageFault::Dropped => packet.is_dropped = true,
                 MessageFault::Duplicated => packet.repeated_after = Some(Duration::ZERO),
                 MessageFault::RepeatedAfter(after) => packet.repeated_after = Some(after),
+                MessageFault::ReplayedAfter(_) => unreachable!("only messages are replayed"),
                 MessageFault::Delayed(latency) => packet.latency = Some(latency),
                 MessageFault::Postponed(wait) => packet.postponed_by = wait,
                 MessageFault::Stale(_) => unreachable!("only requests to seq-kv are answered from a stale state"),

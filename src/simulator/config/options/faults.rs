@@ -81,7 +81,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
         value: Some("P"),
         group: Group::Faults,
         help: "Probability that a message between two nodes is followed by a copy of an earlier one of the same link \
-               and type, until the final heal",
+               and type, and by a replay of old messages to a sender that is cut off, until the final heal",
         default: Some("0"),
         other_defaults: &[(Swarm, "0.25 in most tests with duplication, and otherwise 0")],
         example: "0.25",
