@@ -301,7 +301,7 @@ impl TestConfig {
     /// Returns whether the seed replays old messages to a node that is cut off. A plan has a step for each replay
     /// instead, so the plans of releases that had no replays keep their runs.
     pub(crate) fn replays_at_random(&self) -> bool {
-        self.old_copies > 0.0 && self.scenario.plan().is_none()
+        self.old_copies > 0.0 && self.scenario.plan().is_none() && !self.scenario.omits_random_replays
     }
 
     /// Returns whether the nodes get disks unless `--durable=false` is given. The nemesis may kill all nodes at once,

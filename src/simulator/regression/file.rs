@@ -9,10 +9,7 @@ use toml::Value;
 use super::saved::{RegressionTest, SavedTest, single_run};
 use crate::config::options;
 use crate::judge::Need;
-use crate::nemesis::Fault;
-use crate::scenario::{SAVED_VERSION, quoted, read_saved_header};
-
-const VERSION_WITHOUT_REPLAYS: u64 = 4;
+use crate::scenario::{quoted, read_saved_header};
 
 #[derive(Deserialize)]
 struct SavedHeader {
@@ -88,13 +85,9 @@ impl RegressionTest {
     /// Returns the text of the test's file.
     pub fn to_toml(&self) -> String {
         let Self { config, finding, repetitions, needs } = self;
-        // An earlier release would run the test without its random replays, and pass the bug.
-        let may_draw_replays = config.replays_at_random() && config.planned_faults().any(Fault::cuts);
-        let version =
-            if may_draw_replays || config.scenario.has_replays() { SAVED_VERSION } else { VERSION_WITHOUT_REPLAYS };
         let mut lines = vec![
             "# A test for `gloomers regress`.".to_owned(),
-            format!("version = {version}"),
+            format!("version = {}", self.version()),
             String::new(),
             "[test]".to_owned(),
             format!("finding = {}", quoted(finding)),

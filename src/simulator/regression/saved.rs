@@ -7,14 +7,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::options::{self, Group, InvalidValue, Overrides, TestOption, WorkloadChoice};
 use crate::judge::Need;
+use crate::nemesis::Fault;
 use crate::runner::{ConfigProblem, TestConfig};
-use crate::scenario::Scenario;
+use crate::scenario::{SAVED_VERSION, Scenario, read_saved_header};
 
 /// The maximum number of runs of one test. More would take days, and are probably a typing error.
 pub const MAX_REPETITIONS: u32 = 1_000_000;
 
 /// The maximum number of [rotations](RegressionTest::rotations). It covers the clusters that consensus is tested on.
 const MAX_ROTATIONS: u32 = 6;
+
+/// The last version of a saved test from before replays. Such a test draws none, so that it keeps its verdict.
+const VERSION_WITHOUT_REPLAYS: u64 = 4;
+
+#[derive(Deserialize)]
+struct StatedVersion {
+    #[serde(default)]
+    version: u64,
+}
+
+fn may_draw_replays(config: &TestConfig) -> bool {
+    config.replays_at_random() && config.planned_faults().any(Fault::cuts)
+}
 
 /// Returns whether a saved test may have an option. It names no program and no file, so running someone else's test
 /// cannot run or read anything else.
@@ -118,10 +132,23 @@ impl RegressionTest {
             .filter(|(_, values)| !values.is_empty())
     }
 
+    /// Returns the lowest version of the format that can hold this test.
+    pub(super) fn version(&self) -> u64 {
+        let has_replays = may_draw_replays(&self.config) || self.config.scenario.has_replays();
+        if has_replays { SAVED_VERSION } else { VERSION_WITHOUT_REPLAYS }
+    }
+
     pub(super) fn to_saved(&self) -> SavedTest {
+        // A corpus may have entries of several releases, so an entry that replays affect states its own version.
+        let scenario = &self.config.scenario;
+        let plan = if self.version() > VERSION_WITHOUT_REPLAYS || scenario.omits_random_replays {
+            format!("version = {}\n\n{}", self.version(), scenario.to_tables())
+        } else {
+            scenario.to_toml()
+        };
         SavedTest {
             options: self.options().map(|(name, values)| (name.to_owned(), values)).collect(),
-            plan: self.config.scenario.to_toml(),
+            plan,
             finding: self.finding.clone(),
             repetitions: self.repetitions,
             needs: self.needs.clone(),
@@ -151,6 +178,10 @@ impl SavedTest {
         let mut config = self.read_options(programs)?;
         config.scenario = Scenario::parse_saved(&self.plan, &config.nodes).map_err(|error| error.to_string())?;
         self.check_config(&config)?;
+        if may_draw_replays(&config) {
+            let StatedVersion { version } = read_saved_header(&self.plan).map_err(|error| error.to_string())?;
+            config.scenario.omits_random_replays = version <= VERSION_WITHOUT_REPLAYS;
+        }
 
         let mut needs = self.needs.clone();
         if !programs.virtual_time {

@@ -34,6 +34,21 @@ fn only_a_test_that_could_not_list_virtual_time_gets_that_need_from_its_finding(
 }
 
 #[test]
+fn a_test_from_before_replays_draws_none_in_any_of_its_forms() {
+    for (version, replays) in [(4, false), (5, true)] {
+        let file = FILE.replace("version = 3", &format!("version = {version}"));
+        let test = bind(&format!("{file}old-copies = 0.5\nnemesis = 'partition'")).expect("a valid test");
+        assert_eq!(test.config.replays_at_random(), replays);
+        assert_eq!(bind(&test.to_toml()).as_ref(), Ok(&test));
+        assert_eq!(test.to_saved().bind(&programs()).as_ref(), Ok(&test));
+
+        // The printed command gets the setting from a scenario file.
+        let printed = Scenario::parse(&test.config.scenario.to_toml(), &test.config.nodes);
+        assert_eq!(printed.is_ok_and(|parsed| parsed.scenario.omits_random_replays), !replays);
+    }
+}
+
+#[test]
 fn every_option_survives_a_file_and_a_corpus() {
     let (folder, mut tested) = (tempfile::tempdir().expect("a temporary folder"), 0);
     for option in options::all().filter(|option| option.needs.is_none()) {

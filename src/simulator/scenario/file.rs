@@ -40,13 +40,15 @@ pub(super) const MAX_STEPS: usize = 1_000_000;
 const STEP_HEADER: &[u8] = b"\n[[step]]";
 /// The start of a run's `cause.toml`.
 const CAUSE_HEADER: &str = "# cause";
-const FILE_KEYS: &[&str] = &["version", "plan", "step"];
+const FILE_KEYS: &[&str] = &["version", "random-replays", "plan", "step"];
 const SAVED_KEYS: &[&str] = &["version", "test", "options", "plan", "step"];
 const ACTION_KEY: &str = "do";
 const STEP_KEYS: &[&str] = &["at", ACTION_KEY, "until", "as", "optional"];
 
 #[derive(Deserialize)]
 struct File {
+    #[serde(rename = "random-replays")]
+    random_replays: Option<bool>,
     plan: Option<FileSettings>,
     #[serde(default)]
     step: Vec<FileStep>,
@@ -198,6 +200,7 @@ struct Reader {
     kind: StepFileKind,
     steps: Vec<ScenarioStep>,
     settings: Option<PlanSettings>,
+    omits_random_replays: bool,
     /// The paths of the unknown keys.
     unknown: Vec<String>,
     /// The error for the first of those keys, in case the file turns out to be a plan.
@@ -285,10 +288,12 @@ impl Reader {
         }
 
         let steps = std::mem::take(&mut self.steps);
-        Ok(match self.settings.take() {
+        let mut scenario = match self.settings.take() {
             Some(settings) => Scenario::plan_of(steps, settings),
             None => Scenario::of(steps),
-        })
+        };
+        scenario.omits_random_replays = self.omits_random_replays;
+        Ok(scenario)
     }
 
     /// Adds the steps and the settings in one part of the file.
@@ -297,6 +302,7 @@ impl Reader {
         self.check_all_keys(table.get_ref(), part)?;
 
         let file = File::deserialize(table.into_deserializer()).map_err(|error| part.locate(&error))?;
+        self.omits_random_replays |= file.random_replays == Some(false);
         for fields in &file.step {
             self.add_step(fields, part, nodes)?;
         }
@@ -459,7 +465,10 @@ impl Scenario {
 
     /// Returns the scenario in the file format that [`Scenario::parse`] reads.
     pub fn to_toml(&self) -> String {
-        let tables = self.to_tables();
+        let mut tables = self.to_tables();
+        if self.omits_random_replays {
+            tables.insert_str(0, "random-replays = false\n\n");
+        }
         if self.has_replays() {
             format!("version = {VERSION}\n\n{tables}")
         } else if self.plan().is_some() {

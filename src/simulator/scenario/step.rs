@@ -67,6 +67,8 @@ pub struct PlanSettings {
 pub struct Scenario {
     steps: Vec<ScenarioStep>,
     plan: Option<PlanSettings>,
+    /// Whether old copies come without random replays, as in a regression test that was saved before those existed.
+    pub(crate) omits_random_replays: bool,
 }
 
 impl Scenario {
@@ -76,7 +78,7 @@ impl Scenario {
         steps.sort_by_key(|step| step.at);
         let has_operations = steps.iter().any(|step| step.action.is_operation());
         let plan = if has_operations { Some(PlanSettings::default()) } else { None };
-        Self { steps, plan }
+        Self { steps, plan, omits_random_replays: false }
     }
 
     /// Creates a plan from steps in any order. It may have no operation.
@@ -100,7 +102,7 @@ impl Scenario {
 
     /// Returns whether the scenario changes nothing about a test.
     pub const fn is_empty(&self) -> bool {
-        self.steps.is_empty() && self.plan.is_none()
+        self.steps.is_empty() && self.plan.is_none() && !self.omits_random_replays
     }
 
     /// Returns whether a step sets the latency of a message.

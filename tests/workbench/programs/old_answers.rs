@@ -1,13 +1,14 @@
 //! Tests a node that takes an old message for the answer to a new question.
 
 use test_support::binary::can_trace_python;
+use test_support::prose::mentions;
 
 use super::evidence::{assert_ends, folder};
 use crate::command_line::cause::plan_file;
-use crate::command_line::mentions;
 
 const TEST: &str =
     "test -w lin-kv --virtual-time --seed 1 --concurrency 2n --latency 10 --bin \"$SOURCES/old_answers.py\"";
+const ONE_EXACT_RUN: &str = "--node-count 2 --jitter none --experiments 0";
 const WRITE_1: &str = r#"invoke n0 {"type":"write","key":1,"value":1}"#;
 const WRITE_2: &str = r#"invoke n0 {"type":"write","key":1,"value":2}"#;
 const READ: &str = r#"invoke n1 {"type":"read","key":1}"#;
@@ -27,7 +28,7 @@ fn no_hint_denies_that_the_node_waited() {
         ("1s", READ),
         ("2s", "wait"),
     ]);
-    let test = format!("{TEST} --node-count 2 --experiments 0 --scenario '{}' -- careless", plan.path().display());
+    let test = format!("{TEST} {ONE_EXACT_RUN} --scenario '{}' -- careless", plan.path().display());
     let report = assert_ends(&folder(), &test, 1, "read not confirmed: n1 replied");
     assert!(!report.contains("waiting") && !report.contains("locally"), "{report}");
 }
@@ -46,7 +47,7 @@ fn a_partition_drops_a_repeated_message_but_not_a_replayed_one() {
     }
     let run = |verb, mode, status, words| {
         let plan = plan_with_copy(verb);
-        let test = format!("{TEST} --node-count 2 --experiments 0 --scenario '{}' -- {mode}", plan.path().display());
+        let test = format!("{TEST} {ONE_EXACT_RUN} --scenario '{}' -- {mode}", plan.path().display());
         assert_ends(&folder(), &test, status, words)
     };
     run("repeat", "careless", 0, "Everything looks good");
@@ -79,14 +80,14 @@ fn a_story_shows_replayed_messages_up_to_its_limit() {
     if !can_trace_python("old answers") {
         return;
     }
-    // Twenty old answers to writes precede the one to the read.
-    let replays: Vec<_> = (1..=21).map(|number| format!("replay n0 > n1 {number} after 2s")).collect();
+    // Twenty answers to writes precede the one to the read. They are too young to be shown merely as old messages.
+    let replays: Vec<_> = (1..=21).map(|number| format!("replay n0 > n1 {number} after 0.9s")).collect();
     let mut steps: Vec<_> = replays.iter().map(|replay| ("0s", replay.as_str())).collect();
     steps.extend([("0.1s", r#"invoke n1 {"type":"write","key":1,"value":1}"#); 20]);
-    steps.extend([("0.6s", READ), ("0.8s", WRITE_2), ("1s", "cut n0 | n1"), ("2s", READ), ("3s", "wait")]);
+    steps.extend([("0.6s", READ), ("0.7s", WRITE_2), ("0.8s", "cut n0 | n1"), ("1s", READ), ("2s", "wait")]);
     let plan = plan_file(&steps);
 
-    let test = format!("{TEST} --node-count 2 --experiments 0 --scenario '{}' -- careless", plan.path().display());
-    let report = assert_ends(&folder(), &test, 1, "at 0.6100 s: answer");
-    assert!((16..21).contains(&report.matches("n1 receives message").count()), "{report}");
+    let test = format!("{TEST} {ONE_EXACT_RUN} --scenario '{}' -- careless", plan.path().display());
+    let report = assert_ends(&folder(), &test, 1, "result={value=1");
+    assert_eq!(report.matches("n1 receives message").count(), 16, "{report}");
 }
