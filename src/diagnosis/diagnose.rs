@@ -11,7 +11,7 @@ use gossip_gloomers_simulator::runner::{
 use gossip_gloomers_simulator::workload::Data;
 
 use crate::explain::{
-    ClientProgramInfo, DivergedRegister, Evidence, Explanation, Interruption, ReportLine, RunInfo, Stall,
+    ClientProgramInfo, DivergedRegister, Evidence, Explanation, Interruption, ReportLine, RunInfo, StallFailure,
     StalledMajority, StalledPeriod, Topic, silent_nodes,
 };
 use crate::findings::{CheckFailure, Findings};
@@ -271,7 +271,7 @@ pub fn explain(test: &FinishedTest<'_>, evidence: &Evidence<'_>, judgement: &Jud
         findings.add_failed_checks(evidence, &failures);
         // Without `--strict`, a stall only undermines a valid verdict.
         if let Some(caveat) = assessment.caveat() {
-            findings.stall = Stall::of(caveat.check, &caveat.why);
+            findings.stall = StallFailure::of(caveat.check, &caveat.why);
         }
     }
     findings

@@ -80,7 +80,7 @@ pub use question::{Question, QuestionError};
 pub use reported::violated_facts;
 pub(crate) use requests::may_be_from_follower;
 pub use sites::{NoOrigin, Site, SiteEvent};
-pub(crate) use stalls::Stall;
+pub(crate) use stalls::StallFailure;
 pub use step_facts::{BadWrite, StepFact};
 pub(crate) use stuck::shows_lasting_silence;
 pub use stuck::silent_nodes;
@@ -331,7 +331,7 @@ impl ExplanationStep {
     }
 
     /// Returns the step's fact if the step is a remark.
-    fn fact(&self) -> Option<&StepFact> {
+    pub fn fact(&self) -> Option<&StepFact> {
         if let Claim::Remark { fact } = &self.claim { Some(fact) } else { None }
     }
 

@@ -9,7 +9,7 @@ use gossip_gloomers_simulator::judge::{AddedFindings, Check, RequiredBy, Results
 use gossip_gloomers_simulator::network::MessageRecord;
 
 use crate::explain::{
-    Evidence, ExplainedAnomalies, Explanation, Hint, ReportLine, Stall, Topic, cost, disagreement, failed_check,
+    Evidence, ExplainedAnomalies, Explanation, Hint, ReportLine, StallFailure, Topic, cost, disagreement, failed_check,
     may_be_from_follower, shows_lasting_silence, stalled_majority, unusual_events,
 };
 use crate::locate::Locations;
@@ -54,7 +54,7 @@ pub struct Findings {
     /// those are counted.
     important: usize,
     /// The stall whose traffic has yet to be [shown](Self::show_stall).
-    pub(crate) stall: Option<Stall>,
+    pub(crate) stall: Option<StallFailure>,
 }
 
 /// A check that did not pass.
@@ -195,7 +195,8 @@ impl Findings {
         if failures.is_empty() {
             return;
         }
-        let stall_of = |check: Check| Stall::of(check, &failures.iter().find(|it| it.name == check.name())?.reason);
+        let stall_of =
+            |check: Check| StallFailure::of(check, &failures.iter().find(|it| it.name == check.name())?.reason);
         self.stall = stall_of(Check::Progress).or_else(|| stall_of(Check::Majority));
 
         if let Some(stall) = sole_majority_stall(evidence, failures) {

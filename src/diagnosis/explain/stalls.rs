@@ -8,13 +8,13 @@ use crate::words::{NodeList, node_list};
 
 /// A failure of the check `progress` or `majority`.
 #[derive(Debug, Clone)]
-pub(crate) struct Stall {
+pub(crate) struct StallFailure {
     check: Check,
     /// The first clause of the check's reason. The verdict has the rest, and the traffic needs the room.
     title: String,
 }
 
-impl Stall {
+impl StallFailure {
     /// Returns `None` for any other check.
     pub(crate) fn of(check: Check, reason: &str) -> Option<Self> {
         let title = reason.split_once(": ").map_or(reason, |(clause, _)| clause);
@@ -61,10 +61,11 @@ impl Explanation {
 impl ExplanationStep {
     /// Returns whether the step is the heading or a row of a stall's traffic.
     pub(super) fn shows_traffic(&self) -> bool {
-        use StepFact::{FellSilent, InputAfterSilence, KeptSending, StalledPeriod};
+        use StepFact::{FellSilent, InputAfterSilence, KeptSending, NeverSent, StalledPeriod};
+        let Some(fact) = self.fact() else { return false };
         matches!(
-            self.fact(),
-            Some(StalledPeriod { .. } | KeptSending { .. } | FellSilent { .. } | InputAfterSilence { .. })
+            fact,
+            StalledPeriod { .. } | KeptSending { .. } | FellSilent { .. } | InputAfterSilence { .. } | NeverSent { .. }
         )
     }
 }
@@ -79,6 +80,9 @@ fn traffic_steps(evidence: &Evidence<'_>, traffic: &PeriodTraffic, cut_off: &[St
         if let Some(input) = next_input {
             steps.push(step_about(evidence, StepFact::InputAfterSilence { input: input.clone() }, input));
         }
+    }
+    if !traffic.never_sent.is_empty() {
+        steps.push(StepFact::NeverSent { nodes: server_list(evidence, &traffic.never_sent) }.step());
     }
     for RecurringMessages { senders, receivers, count, last } in &traffic.recurring {
         let [senders, receivers] = [senders, receivers].map(|names| server_list(evidence, names));

@@ -138,6 +138,8 @@ facts! {
         FellSilent { nodes: NodeList, last: QuotedMessage } => {
             format!("{nodes} went silent after this message from {} to {}: {}", last.src, last.dest, last.body)
         },
+        /// The nodes sent nothing to a server in the whole test.
+        NeverSent { nodes: NodeList } => format!("{nodes} never sent a message to a server."),
         /// The first message from a server that a node received after it had fallen silent.
         InputAfterSilence { input: QuotedMessage } => {
             format!("{}'s next input, from {}: {}", input.dest, input.src, input.body)

@@ -7,7 +7,7 @@ use gossip_gloomers_simulator::judge::{Check, Failure, FailureKind, Judgement, K
 use gossip_gloomers_simulator::runner::Outcome;
 
 use crate::diagnose::{FinishedTest, explain};
-use crate::explain::{Explanation, Hint, ObservedSymptom, Stall, Topic, failed_check, stalled_majority};
+use crate::explain::{Explanation, Hint, ObservedSymptom, StallFailure, Topic, failed_check, stalled_majority};
 
 /// The failure that a search preserves. The judge's kind decides whether another run has it. One kind can come from
 /// several bugs, so the explanation must stay the same too.
@@ -121,7 +121,7 @@ pub fn finding_of_kind(test: &FinishedTest<'_>, judgement: &Judgement, kind: &Fa
     let (_, finding) = ShrinkGoal::from_run(test, judgement, Some(kind))?;
     let KindSource::Check(check) = kind.source() else { return Some(finding) };
     let with_traffic =
-        Stall::of(check, &failure.description).and_then(|it| it.with_traffic(&test.evidence(), &finding));
+        StallFailure::of(check, &failure.description).and_then(|it| it.with_traffic(&test.evidence(), &finding));
     Some(with_traffic.unwrap_or(finding))
 }
 

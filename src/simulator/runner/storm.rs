@@ -70,7 +70,7 @@ impl MessageLoad {
         if self.operations == 0 || self.messages <= GROSS_FACTOR * limits.msgs_per_op as usize * self.operations {
             return false;
         }
-        // These add operations that the rate does not limit.
+        // Client programs, --read-back and scenarios add operations that the rate does not limit.
         if !config.guarantees().obeys_generator || config.reads_back || !config.scenario.is_empty() {
             return false;
         }
@@ -126,7 +126,8 @@ impl Test<'_> {
         }
     }
 
-    /// Estimates the CPU time of the test so far. In virtual time, one process runs at a time, and none waits.
+    /// Estimates the CPU time of the test so far. In virtual time, one process runs at a time, and none waits,
+    /// so the real time is a good estimate unless the machine is overloaded.
     fn cpu_cost(&self) -> Duration {
         if self.config.virtual_time {
             self.real_start.0.elapsed()

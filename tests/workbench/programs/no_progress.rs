@@ -93,7 +93,8 @@ fn a_swarm_ends_with_its_totals_its_finding_and_a_command_that_fails() {
     }
     let lossy = "--nemesis none --loss 0.3 --duplication 0";
     let once = format!(
-        "-w broadcast --node-count 2 --time-limit 3 --rate 20 {lossy} --bin \"$SOURCES/../../examples/challenges/broadcast_once.py\""
+        "-w broadcast --node-count 2 --time-limit 3 --rate 20 {lossy} \
+         --bin \"$SOURCES/../../examples/challenges/broadcast_once.py\""
     );
     for (options, finding, command) in [
         (format!("--no-shrink {REGISTERS} {lossy} {NODE} -- gap"), "Server messages by type", "gloomers test "),

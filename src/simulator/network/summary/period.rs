@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_runtime::time::Time;
 use serde::{Deserialize, Serialize};
 
@@ -14,9 +13,11 @@ use crate::network::{Link, Message, Network, micros};
 /// The maximum number of pairs of a link and a type, which is enough for 25 nodes with a dozen types. A period with
 /// more has no summary.
 pub(super) const MAX_STREAMS: usize = 8_000;
-/// Only the start of a longer body is kept, so the streams hold at most 125 MiB.
-pub(super) const MAX_KEPT_BYTES: usize = 16 << 10;
-/// Messages of one type are split only if that gives at most this many rows, which fit on a screen.
+/// The maximum size of the last messages of all those pairs. A period with more has no summary either.
+pub(super) const MAX_KEPT_BYTES: usize = 64 << 20;
+/// Messages of one type are split by their flags only if that gives at most this many rows. More variants are data.
+pub(super) const MAX_VARIANTS: usize = 3;
+/// Rows are split by their receivers only if that gives at most this many rows, which fit on a screen.
 pub(super) const MAX_SPLIT_ROWS: usize = 5;
 /// The maximum number of rows of recurring messages. Rarer types are left out.
 pub(super) const MAX_ROWS: usize = 8;
@@ -30,6 +31,8 @@ pub struct PeriodTraffic {
     pub recurring: Vec<RecurringMessages>,
     /// The nodes that sent nothing to a server in that half, but had done so before.
     pub silent: Vec<SilentNodes>,
+    /// The nodes that sent nothing to a server in the whole test.
+    pub never_sent: Vec<String>,
 }
 
 /// The messages of one type on some links.
@@ -61,7 +64,7 @@ pub struct QuotedMessage {
 }
 
 #[derive(Debug, Clone)]
-struct Sample {
+struct SeenMessage {
     id: u64,
     at: Time,
     link: Link,
@@ -69,14 +72,13 @@ struct Sample {
     body: Rc<str>,
 }
 
-impl Sample {
+impl SeenMessage {
     fn of(link: Link, message: &Message, at: Time) -> Self {
-        let body = if message.body.len() <= MAX_KEPT_BYTES {
-            Rc::clone(&message.body)
-        } else {
-            truncate_chars(&message.body, body::MAX_BODY_CHARS).into()
-        };
-        Self { id: message.id, at, link, kind: message.header.kind.clone(), body }
+        Self { id: message.id, at, link, kind: message.header.kind.clone(), body: Rc::clone(&message.body) }
+    }
+
+    fn error_code(&self) -> Option<i64> {
+        if self.kind.as_deref() == Some("error") { body::error_code(&self.body) } else { None }
     }
 }
 
@@ -92,14 +94,14 @@ struct StreamKey {
 #[derive(Debug)]
 struct Stream {
     count: usize,
-    last: Sample,
+    last: SeenMessage,
 }
 
 /// The last message of a server, whether or not it was sent within the period.
 #[derive(Debug, Clone)]
 struct LastOutput {
-    message: Sample,
-    next_input: Option<Sample>,
+    message: SeenMessage,
+    next_input: Option<SeenMessage>,
 }
 
 #[derive(Debug, Default)]
@@ -107,6 +109,8 @@ pub(crate) struct PeriodCounter {
     /// The start of the period, while one is being counted.
     start: Option<Time>,
     streams: BTreeMap<StreamKey, Stream>,
+    /// The size of the streams' last messages.
+    pub(super) kept_bytes: usize,
     /// Indexed by server.
     last_outputs: Vec<Option<LastOutput>>,
 }
@@ -116,28 +120,31 @@ impl PeriodCounter {
     pub(crate) fn begin(&mut self, now: Time) {
         self.start = Some(now);
         self.streams.clear();
+        self.kept_bytes = 0;
     }
 
     pub(super) fn on_sent(&mut self, link: Link, message: &Message) {
-        let sample = Sample::of(link, message, message.sent);
+        let seen = SeenMessage::of(link, message, message.sent);
         if self.start.is_some() {
-            self.add_to_stream(sample.clone());
+            self.add_to_stream(seen.clone());
         }
         if self.last_outputs.len() <= link.from {
             self.last_outputs.resize(link.from + 1, None);
         }
-        self.last_outputs[link.from] = Some(LastOutput { message: sample, next_input: None });
+        self.last_outputs[link.from] = Some(LastOutput { message: seen, next_input: None });
     }
 
-    fn add_to_stream(&mut self, last: Sample) {
-        let error_code = if last.kind.as_deref() == Some("error") { body::error_code(&last.body) } else { None };
-        let key = StreamKey { link: last.link, kind: last.kind.clone(), error_code };
+    fn add_to_stream(&mut self, last: SeenMessage) {
+        let key = StreamKey { link: last.link, kind: last.kind.clone(), error_code: last.error_code() };
+        self.kept_bytes += last.body.len();
         if let Some(stream) = self.streams.get_mut(&key) {
+            self.kept_bytes -= stream.last.body.len();
             stream.count += 1;
             stream.last = last;
-        } else if self.streams.len() < MAX_STREAMS {
-            self.streams.insert(key, Stream { count: 1, last });
         } else {
+            self.streams.insert(key, Stream { count: 1, last });
+        }
+        if self.streams.len() > MAX_STREAMS || self.kept_bytes > MAX_KEPT_BYTES {
             self.start = None;
         }
     }
@@ -146,7 +153,7 @@ impl PeriodCounter {
         if let Some(Some(output)) = self.last_outputs.get_mut(link.to)
             && output.next_input.is_none()
         {
-            output.next_input = Some(Sample::of(link, message, now));
+            output.next_input = Some(SeenMessage::of(link, message, now));
         }
     }
 }
@@ -185,16 +192,23 @@ impl Network {
         if recurring.is_empty() && silent.is_empty() {
             return None;
         }
-        Some(PeriodTraffic { from_us: quoter.us(start), to_us: quoter.us(now), recurring, silent })
+        let has_sent = |node: usize| period.last_outputs.get(node).is_some_and(Option::is_some);
+        let never_sent = quoter.names((0..node_count).filter(|node| !has_sent(*node) && !cut_off.contains(node)));
+        Some(PeriodTraffic { from_us: quoter.us(start), to_us: quoter.us(now), recurring, silent, never_sent })
     }
 }
 
-/// Groups the streams by their type. If there is room, also separates those whose last messages have different flags,
-/// and then those of different receivers, where one row would suggest links that had no such message.
+/// Groups the streams by their type and by the flags of their last messages. If there is room, also separates those of
+/// different receivers, where one row would suggest links that had no such message.
 fn fold_streams<'a>(streams: &[&'a Stream]) -> Vec<Vec<&'a Stream>> {
-    let by_flags = group_by(streams, |it| (&it.last.kind, body::flags(&it.last.body)));
-    if by_flags.len() > MAX_SPLIT_ROWS {
-        return group_by(streams, |it| &it.last.kind);
+    let mut by_flags = Vec::new();
+    for group in group_by(streams, |it| (&it.last.kind, it.last.error_code())) {
+        let variants = group_by(&group, |it| body::flags(&it.last.body));
+        if variants.len() <= MAX_VARIANTS {
+            by_flags.extend(variants);
+        } else {
+            by_flags.push(group);
+        }
     }
 
     let mut by_receiver = Vec::new();
@@ -245,7 +259,7 @@ impl Quoter<'_> {
         distinct.into_iter().map(|server| self.network.name(server).to_string()).collect()
     }
 
-    fn message(&self, Sample { id, at, link, body, .. }: &Sample) -> QuotedMessage {
+    fn message(&self, SeenMessage { id, at, link, body, .. }: &SeenMessage) -> QuotedMessage {
         let [src, dest] = [link.from, link.to].map(|server| self.network.name(server).to_string());
         // The spaces let a terminal wrap the body between its fields.
         QuotedMessage { id: *id, time_us: self.us(*at), src, dest, body: body::quote(body, ", ") }

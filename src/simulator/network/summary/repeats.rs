@@ -77,8 +77,15 @@ impl RepeatCounter {
 /// Returns whether a message only confirms another one. Such messages look alike, so they would always lead the count.
 fn is_acknowledgment(header: &Header) -> bool {
     const SUFFIXES: [&str; 8] = ["_ok", "-ok", "Ok", "OK", "_ack", "-ack", "Ack", "_ACK"];
+    const REPLY_SUFFIXES: [&str; 7] = ["reply", "Reply", "response", "Response", "_resp", "Resp", "_res"];
 
     let kind = header.kind_or_empty();
-    let is_bare_reply = header.is_reply() && !header.replies_to_zero() && !header.has_payload && kind != "error";
-    is_bare_reply || matches!(kind, "ok" | "ack" | "ACK") || SUFFIXES.iter().any(|suffix| kind.ends_with(suffix))
+    let ends_in = |suffixes: &[&str]| suffixes.iter().any(|suffix| kind.ends_with(suffix));
+    if matches!(kind, "ok" | "ack" | "ACK") || ends_in(&SUFFIXES) {
+        return true;
+    }
+    if header.has_payload || kind == "error" {
+        return false;
+    }
+    (header.is_reply() && !header.replies_to_zero()) || ends_in(&REPLY_SUFFIXES)
 }

@@ -3,7 +3,7 @@
 use gossip_gloomers_runtime::time::Duration;
 
 use super::body::MAX_BODY_CHARS;
-use super::period::{MAX_KEPT_BYTES, MAX_ROWS, MAX_SPLIT_ROWS, MAX_STREAMS};
+use super::period::{MAX_KEPT_BYTES, MAX_ROWS, MAX_SPLIT_ROWS, MAX_STREAMS, MAX_VARIANTS};
 use super::repeats::MAX_DISTINCT;
 use super::*;
 use crate::network::{Conditions, Delivery, Latency, Network, Shape};
@@ -58,6 +58,7 @@ fn errors_and_calls_to_services_count_but_acknowledgments_and_clients_do_not() {
         let mut run = Run::new();
         for id in 1..=3 {
             run.deliver(1, "c0", "n0", r#"{"type":"read"}"#);
+            run.deliver(1, "n1", "n0", r#"{"type":"news_reply"}"#);
             for ack in [r#"{"type":"news_ok","values":null}"#, r#"{"type":"ack"}"#, r#"{"type":"got","in_reply_to":1}"#]
             {
                 run.deliver(1, "n1", "n0", ack);
@@ -95,7 +96,39 @@ fn rows_are_folded_unless_their_flags_differ() {
     for kind in 1..MAX_SPLIT_ROWS {
         run.deliver(9, "n0", "n1", &format!(r#"{{"type":"{kind}"}}"#));
     }
-    assert!(run.rows()[0].starts_with("n0+n1+n2 4 "));
+    assert!(expected.iter().all(|row| run.rows().contains(&(*row).to_owned())));
+}
+
+#[test]
+fn a_few_words_get_rows_of_their_own_but_many_are_data() {
+    let mut run = Run::new();
+    let variants = [("n0", "n1", "ok"), ("n1", "n0", "stale"), ("n0", "n2", "busy"), ("n2", "n0", "gone")];
+    for (src, dest, word) in variants {
+        assert!(run.traffic(&[]).is_none_or(|it| it.recurring.iter().all(|row| row.count == 1)));
+        run.deliver(9, src, dest, &format!(r#"{{"status":"{word}"}}"#));
+    }
+    assert!(variants.len() > MAX_VARIANTS && run.rows()[0].starts_with("n1+n2 2 "));
+}
+
+#[test]
+fn a_node_that_never_sent_is_named_unless_it_is_cut_off() {
+    let mut run = Run::new();
+    run.deliver(9, "n0", "n1", "{}");
+    assert_eq!(run.traffic(&[2]).expect("n0 has sent a message").never_sent, ["n1"]);
+}
+
+#[test]
+fn a_long_body_keeps_its_type_and_its_short_fields_within_the_limit_on_bytes() {
+    let mut run = Run::new();
+    let body = format!(r#"{{"data":"{}","index":7,"type":"log"}}"#, "x".repeat(100_000));
+    run.0.summary.period.kept_bytes = MAX_KEPT_BYTES - body.len();
+    run.deliver(8, "n0", "n1", &body);
+    run.deliver(9, "n0", "n1", &body);
+    let row = &run.rows()[0];
+    assert!(row.starts_with(r#"n0 2 {"type":"log""#) && row.ends_with(r#""index":7}"#), "{row}");
+
+    run.deliver(9, "n1", "n0", "{}");
+    assert_eq!(run.traffic(&[]), None);
 }
 
 #[test]
@@ -137,7 +170,7 @@ fn a_silent_node_has_its_last_output_and_its_next_input() {
 #[test]
 fn a_period_has_bounded_bodies_rows_and_streams() {
     let mut run = Run::new();
-    run.deliver(9, "n0", "n1", &format!(r#"{{"text":"{}"}}"#, "é".repeat(MAX_KEPT_BYTES)));
+    run.deliver(9, "n0", "n1", &format!(r#"{{"text":"{}"}}"#, "é".repeat(2 * MAX_BODY_CHARS)));
     assert!(run.rows()[0].chars().count() < MAX_BODY_CHARS + 10);
 
     for kind in 1..MAX_STREAMS {
