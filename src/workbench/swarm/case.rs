@@ -463,17 +463,21 @@ pub(super) fn rerun_to_explain(
 
     let test = FinishedTest::new(config, run.outcome);
     explained.finding = finding_of_kind(&test, &run.judgement, kind);
-    if test.outcome.journal.has_replays()
-        && let Some(finding) = &mut explained.finding
-    {
-        finding.listing.push(format!("Note: {}.", Remark::Replays));
-    }
     if wants_story {
         let mut findings = diagnose(&test, &run.judgement).findings;
         findings.show_stall(&test.evidence());
         if let Some(story) = findings.story {
             explained.story.push(format!("story: {}:", story.title()));
             explained.story.extend(story.lines());
+        }
+    }
+
+    if test.outcome.journal.has_replays() {
+        let note = format!("Note: {}.", Remark::Replays);
+        if !explained.story.is_empty() {
+            explained.story.push(note);
+        } else if let Some(finding) = &mut explained.finding {
+            finding.listing.push(note);
         }
     }
     explained

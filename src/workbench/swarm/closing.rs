@@ -1,7 +1,7 @@
 //! The last paragraph of a failed swarm: one finding, and the command to run next.
 
 use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_diagnosis::explain::{Explanation, ReportLine};
+use gossip_gloomers_diagnosis::explain::{Explanation, ReportLine, StepFact};
 use gossip_gloomers_diagnosis::findings::MAX_LINES;
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +21,10 @@ pub struct FindingText {
 
 impl FindingText {
     pub(super) fn of(finding: &Explanation) -> Self {
+        // A swarm saves no logs.
+        let mut finding = finding.clone();
+        finding.steps.retain(|step| !matches!(step.fact(), Some(StepFact::LogFile { .. })));
+
         let mut gist = finding.split(|_| true).gist;
         // A title alone may not even name the operation.
         if gist.hints.is_empty() && gist.steps.is_empty() {

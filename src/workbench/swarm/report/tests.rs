@@ -123,6 +123,11 @@ fn a_passed_swarm_says_what_passed_and_has_no_ranking_under_a_challenge() {
     assert!(plain.contains("valid test") && plain.ends_with("\nThe nodes passed 32 of 33 echo tests.\n"), "{plain}");
     let text = SwarmReport { options: "echo --challenge 1 --rate 5".into(), ..report(1, 1, []) }.to_string();
     assert!(!text.contains("valid test") && text.ends_with(" 32 of 33 variants of challenge 1.\n"), "{text}");
+
+    let limited = SwarmReport { options: "broadcast --challenge 3d".into(), ..report(1, 1, []) }.to_string();
+    assert!(limited.contains("3d, whose limits"), "{limited}");
+    let known = with_kinds(&["workload:lost"], &["workload:lost"]).to_string();
+    assert!(known.ends_with("only known failures in 1.\n"), "{known}");
 }
 
 #[test]

@@ -8,6 +8,7 @@ use gossip_gloomers_checker::words::counted;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::{Measured, SwarmReport};
+use crate::report::challenges::Challenge;
 use crate::report::markdown;
 use crate::report::print::MAX_LAST_ROWS;
 use crate::report::screen::Screen;
@@ -323,7 +324,15 @@ impl SwarmReport {
         // An unchecked failure is among the undecided tests too.
         let known_failures = self.failures.iter().filter(|failed| !failed.is_unchecked).count();
         let passed = self.tests.saturating_sub(self.undecided + known_failures);
-        format!("The nodes passed {passed} of {subject}.")
+
+        let mut sentence = format!("The nodes passed {passed} of {subject}");
+        if Challenge::efficiency().any(|it| self.challenge() == Some(it.name)) {
+            sentence += ", whose limits apply only under its full load";
+        }
+        if known_failures > 0 {
+            sentence = format!("{sentence}, and had only known failures in {known_failures}");
+        }
+        sentence + "."
     }
 }
 
