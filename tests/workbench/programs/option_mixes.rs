@@ -174,7 +174,10 @@ impl Mix {
             match kind {
                 Some(kind) if command.starts_with("gloomers test") => self.reproduce(command, &[kind.to_owned()]),
                 Some(_) => drop(self.run(command, &[1])),
-                None if paragraph.contains("valid tests with") => drop(self.run(command, &[0])),
+                None if paragraph.contains("\nTo check a fix") || paragraph.contains("\nTo run the") => {
+                    self.run(command, &[1, 255]);
+                }
+                None if paragraph.contains("valid test with") => drop(self.run(command, &[0])),
                 None => drop(self.run(command, &[2])),
             }
         }
