@@ -16,12 +16,11 @@ use test_support::run::Folder;
 const ROOT: &str = env!("REPOSITORY");
 
 /// The pages to check, each with the folder of the programs that it runs and quotes.
-const PAGES: [(&str, &str); 7] = [
+const PAGES: [(&str, &str); 6] = [
     ("README.md", "."),
     ("docs/getting-started.md", "examples/first_node"),
     ("docs/challenges.md", "examples/challenges"),
     ("docs/teaching.md", "examples/challenges"),
-    ("docs/faults.md", "examples/challenges"),
     ("docs/debugging.md", "examples/challenges"),
     ("docs/scenarios.md", "examples/challenges"),
 ];
