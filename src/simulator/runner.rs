@@ -319,7 +319,7 @@ impl<'a> Test<'a> {
         outcome.extended.majority = self.majority.take();
         outcome.extended.stall_traffic = self.stall_traffic.take();
         if outcome.aborted_by.as_ref().is_some_and(is_requested) {
-            outcome.extended.remarks.extend(self.storm().map(|storm| Remark::Reported(storm.to_string())));
+            outcome.extended.remarks.extend(self.describe_storm().map(Remark::Reported));
         }
         outcome.extended.first_cut_at = self.first_cut_at;
         outcome.requests = std::mem::take(&mut self.testbed.log);

@@ -3,14 +3,12 @@
 
 #![expect(clippy::disallowed_methods, reason = "the real time decides only when a note is printed")]
 
-use std::fmt;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use gossip_gloomers_runtime::time::Duration;
 
 use super::{Test, TestConfig};
-use crate::network::RepeatedMessage;
 
 /// A storm has more server messages per operation than this.
 const STORM_MESSAGES_PER_OPERATION: usize = 50;
@@ -81,37 +79,23 @@ impl MessageLoad {
     }
 }
 
-/// The facts of a storm.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Storm {
-    /// The load, which has at least one operation.
-    load: MessageLoad,
-    most_repeated: Option<RepeatedMessage>,
-}
-
-impl fmt::Display for Storm {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} server messages per operation so far", self.load.messages / self.load.operations)?;
-        match &self.most_repeated {
-            Some(message) => write!(f, "; {message}"),
-            None => Ok(()),
-        }
-    }
-}
-
 impl Test<'_> {
     fn message_load(&self) -> MessageLoad {
         let messages = self.testbed.router.network.counts().servers.msg;
         MessageLoad { messages, operations: self.testbed.recorder.invocations }
     }
 
-    /// Returns the facts of the test so far, if it is a storm.
-    pub(super) fn storm(&self) -> Option<Storm> {
+    /// Describes the load so far and the most repeated message, if the test is a storm.
+    pub(super) fn describe_storm(&self) -> Option<String> {
         let load = self.message_load();
         if !load.is_storm() {
             return None;
         }
-        Some(Storm { load, most_repeated: self.testbed.router.network.summary.most_repeated() })
+        let rate = format!("{} server messages per operation so far", load.messages / load.operations);
+        match self.testbed.router.network.summary.most_repeated() {
+            Some(message) => Some(format!("{rate}; {message}")),
+            None => Some(rate),
+        }
     }
 
     /// Prints the pending note, if this test is a storm and has cost enough.
@@ -122,7 +106,8 @@ impl Test<'_> {
         let mut pending = PENDING_NOTE.lock().unwrap_or_else(PoisonError::into_inner);
         let due = pending.take_if(|note| self.cpu_cost() >= note.min_cost);
         if let Some(note) = due {
-            (note.print)(&format!("{} (seed {})", self.storm().expect("the test is a storm"), self.config.seed));
+            let storm = self.describe_storm().expect("the test is a storm");
+            (note.print)(&format!("{storm} (seed {})", self.config.seed));
         }
     }
 
