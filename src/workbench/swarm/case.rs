@@ -439,6 +439,19 @@ fn is_reported_first(kind: &FailureKind, JudgedRun { outcome, judgement }: &Judg
     failures.first().is_some_and(|(first_kind, _)| first_kind == kind)
 }
 
+/// Like [`rerun_to_explain`], for a caller that needs no story.
+pub(super) fn rerun_for_finding(
+    config: &TestConfig,
+    kind: &FailureKind,
+    is_canceled: &IsCanceled<'_>,
+) -> Option<Explanation> {
+    if is_canceled() {
+        return None;
+    }
+    let run = run_until_kind(config, kind, is_canceled)?;
+    finding_of_kind(&FinishedTest::new(config, run.outcome), &run.judgement, kind)
+}
+
 /// The explanation of one kind of failure in a test.
 #[derive(Default)]
 pub(super) struct KindExplanation {

@@ -6,7 +6,9 @@ use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_simulator::judge::FailureKind;
 use gossip_gloomers_simulator::regression::RegressionTest;
 
-use super::case::{CaseOutcome, KindExplanation, ShrunkKind, rerun_to_explain, shrink_in_real_time, shrink_kind};
+use super::case::{
+    CaseOutcome, KindExplanation, ShrunkKind, rerun_for_finding, rerun_to_explain, shrink_in_real_time, shrink_kind,
+};
 use super::closing::FindingText;
 use super::groups::{self, FindingIndex, KindGroup, Standing};
 use super::shrunk::ShrunkCase;
@@ -200,7 +202,7 @@ impl Swarm {
         // A hint may need more operations than the minimal test has.
         if let Some(finding) = &mut explained.finding
             && finding.hints.is_empty()
-            && let Some(full) = rerun_to_explain(&whole_test, example.kind, is_canceled).finding
+            && let Some(full) = rerun_for_finding(&whole_test, example.kind, is_canceled)
             && full.topic == finding.topic
         {
             finding.hint_of_full_test = full.hints.first().cloned();
