@@ -167,7 +167,7 @@ pub struct StalledMajority {
     pub operations: Range<u64>,
     /// Whether the majority served writes, so that it lacks only reads.
     pub has_written: bool,
-    /// What the majority sent. Earlier releases did not record it.
+    /// The traffic of the majority during the trial. Earlier releases did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<PeriodTraffic>,
 }

@@ -20,7 +20,7 @@ use super::{events, notable};
 use crate::evidence::Evidence;
 use crate::words::counted;
 
-/// The maximum number of other rows. The report on a crash also needs room for a stack trace.
+/// The maximum number of rows, apart from replays. The report on a crash also needs room for a stack trace.
 const MAX_ROWS: usize = 20;
 const MAX_ROWS_OF_CRASH: usize = 16;
 /// The maximum number of rows for cited events.

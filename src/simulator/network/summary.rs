@@ -1,7 +1,7 @@
 //! Sums up what the servers send to each other, for the reports on storms and stalls. The summary decides nothing.
 //!
-//! It is kept while the messages pass, because a storm overflows the journal, and because the period that proves a
-//! stall may follow the journal's end.
+//! The counts are kept while the messages pass, because a storm overflows the journal, and because the period that
+//! proves a stall may follow the journal's end.
 
 mod body;
 mod period;

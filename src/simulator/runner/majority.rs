@@ -47,7 +47,7 @@ pub struct MajorityTrial {
     pub operations: Range<u64>,
     /// The earlier minorities, without each of which the majority served.
     pub earlier: Vec<Vec<String>>,
-    /// What the majority sent during the trial, if it stalled.
+    /// The traffic of the majority during the trial, if the majority stalled.
     pub traffic: Option<PeriodTraffic>,
 }
 

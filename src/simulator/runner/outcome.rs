@@ -5,9 +5,8 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::MessageLoad;
 use super::{
-    Convergence, Crash, EffectiveFault, FinalRegister, Guarantees, Lateness, MajorityTrial, MissedStep,
+    Convergence, Crash, EffectiveFault, FinalRegister, Guarantees, Lateness, MajorityTrial, MessageLoad, MissedStep,
     OperationErrors, Recording, Remark, RequestLog, StaleReader, TestError, Throughput,
 };
 use crate::cluster::assertions::Assertions;
@@ -133,7 +132,7 @@ pub struct ExtendedResults {
     pub no_verdict: Option<NoVerdict>,
     /// The result of cutting a minority off; `None` if the test did not try that.
     pub majority: Option<MajorityTrial>,
-    /// What the servers sent during the fault-free period, if requests still failed at its end.
+    /// The traffic between servers during the fault-free period, if requests still failed at its end.
     pub stall_traffic: Option<PeriodTraffic>,
     /// The message that the servers sent most often during the history.
     pub most_repeated: Option<RepeatedMessage>,

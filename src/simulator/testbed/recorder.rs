@@ -21,7 +21,7 @@ pub(crate) struct Recorder {
     later_ops: Vec<Op>,
     /// The number of operations so far, including `later_ops`.
     count: u64,
-    /// The number of those that are invocations of clients.
+    /// The number of invocations by clients so far.
     pub(crate) invocations: usize,
 }
 
