@@ -14,7 +14,8 @@ use super::mentions;
 const EARLIER: &str = concat!(env!("REPOSITORY"), "/tests/earlier");
 
 /// The releases that have client programs, and whose run folders can be replayed.
-const WITH_CLIENTS: [&str; 7] = ["26c0c50", "21ca1152", "e22a2617", "cd84c258", "d2386ab4", "527737a5", "e3ea2b69"];
+const WITH_CLIENTS: [&str; 8] =
+    ["26c0c50", "21ca1152", "e22a2617", "cd84c258", "d2386ab4", "527737a5", "e3ea2b69", "fcd8ce44"];
 
 /// Runs each command line in a shell, all in one folder, and checks the exit status in front of it.
 fn assert_exit_codes(lines: &str) {
@@ -68,6 +69,7 @@ fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
         ("d2386ab4/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
         ("527737a5/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
         ("e3ea2b69/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
+        ("fcd8ce44/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
     ] {
         let Outcome { status, text: results, .. } = folder.run_args(&["check", path, "-w", "broadcast", "--json"]);
         let results: Value = serde_json::from_str(&results).unwrap_or_else(|error| panic!("{error}: {results}"));
@@ -106,6 +108,9 @@ fn run_folders_from_earlier_releases_can_be_traced() {
         ("e3ea2b69/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
         ("e3ea2b69/run/minimal", "n1 stderr: started"),
         ("e3ea2b69/clients", "c1 invoke: knock 1"),
+        ("fcd8ce44/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
+        ("fcd8ce44/run/minimal", "n1 stderr: started"),
+        ("fcd8ce44/clients", "c1 invoke: knock 1"),
     ] {
         let Outcome { status, text, .. } = folder.run_args(&["trace", path]);
         assert!(status == 0 && text.contains(row), "{path}: {text}");
@@ -127,7 +132,7 @@ fn an_earlier_run_with_client_programs_keeps_its_assertions_and_its_checkers_fin
 fn an_earlier_run_that_ended_early_is_not_checked_as_a_whole_test() {
     let folder = stored_files();
     let checker = format!("{EARLIER}/26c0c50/programs/checker.sh");
-    for run in ["d2386ab4/ended_early", "527737a5/ended_early", "e3ea2b69/ended_early"] {
+    for run in ["d2386ab4/ended_early", "527737a5/ended_early", "e3ea2b69/ended_early", "fcd8ce44/ended_early"] {
         let Outcome { status, text, .. } = folder.run_args(&["check", run, "--checker", &checker]);
         assert!(status == 1 && mentions(&text, "the test ended early"), "{run}: {text}");
     }
@@ -208,6 +213,7 @@ fn shard_reports_from_earlier_releases_are_merged_with_all_their_failures() {
         ("d2386ab4", &[1, 3, 5, 6]),
         ("527737a5", &[1, 3, 5, 6]),
         ("e3ea2b69", &[1, 3, 5, 6]),
+        ("fcd8ce44", &[1, 3, 5, 6]),
     ] {
         let [first, second] = [1, 2].map(|shard| format!("{release}/shard-{shard}.json"));
         let Outcome { status, text, .. } = folder.run_args(&["swarm", "merge", &first, &second, "--json", "all.json"]);
@@ -266,6 +272,7 @@ fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
         ("d2386ab4/run/cause.toml", ":broadcast"),
         ("527737a5/run/cause.toml", ":broadcast"),
         ("e3ea2b69/run/cause.toml", ":broadcast"),
+        ("fcd8ce44/run/cause.toml", ":broadcast"),
     ] {
         let line = "test --virtual-time --seed 1 --time-limit 4 --rate 20 --experiments 0 --scenario";
         assert_fails_with(folder.path(), line, file);
@@ -276,9 +283,15 @@ fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
     // These options inject no fault, so only the stored plan can lose a value.
     let line = "swarm --time-limit 1 --nemesis none --loss 0 --duplication 0 --first-seed 100 --seeds 1 --no-shrink \
                 --json all.json --corpus";
-    for (release, seed) in
-        [("21ca1152", 1), ("e22a2617", 2), ("cd84c258", 2), ("d2386ab4", 2), ("527737a5", 2), ("e3ea2b69", 2)]
-    {
+    for (release, seed) in [
+        ("21ca1152", 1),
+        ("e22a2617", 2),
+        ("cd84c258", 2),
+        ("d2386ab4", 2),
+        ("527737a5", 2),
+        ("e3ea2b69", 2),
+        ("fcd8ce44", 2),
+    ] {
         fs::copy(folder.path().join(release).join("corpus"), folder.path().join("corpus"))
             .expect("the folder is writable");
         assert_fails_with(folder.path(), line, "corpus");
