@@ -71,17 +71,21 @@ fn settings(rng: &mut Rng, mode: Mode, network: &Network) -> Settings {
     Settings { max_staleness }
 }
 
+/// Returns all directed links of a cluster, as (from, to).
+pub(crate) fn links(nodes: usize) -> impl Iterator<Item = (usize, usize)> {
+    (0..nodes).flat_map(move |from| (0..nodes).map(move |to| (from, to)))
+}
+
 /// Picks the links for a partition: a symmetric split, a one-way split, or a random set of links.
 fn partition(rng: &mut Rng, nodes: usize) -> BTreeSet<(usize, usize)> {
     let side: Vec<bool> = (0..nodes).map(|_| rng.percent(50)).collect();
     let kind = rng.below(3);
-    let all = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
-    all.filter(|(from, to)| match kind {
+    let is_blocked = |(from, to): &(usize, usize)| match kind {
         0 => side[*from] != side[*to],
         1 => side[*from] && !side[*to],
         _ => rng.percent(40),
-    })
-    .collect()
+    };
+    links(nodes).filter(is_blocked).collect()
 }
 
 /// Creates a cluster with faults and operations scheduled over `duration`, followed by a heal.

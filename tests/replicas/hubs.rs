@@ -8,6 +8,7 @@ use gossip_gloomers::gossip::Settings;
 use test_support::rng::Rng;
 
 use crate::MAX_ROUND_WAIT;
+use crate::fault_plan::links;
 use crate::network::{Action, Cluster, Network};
 use crate::seeds::each_seed;
 
@@ -82,9 +83,8 @@ fn partition_hub(seed: u64, alone: bool, times: &mut Times) {
     let mut minority = rest.split_off(rest.len() - minority_followers);
     minority.push(0);
     let across = |from: &usize, to: &usize| minority.contains(from) != minority.contains(to);
-    let pairs = all.iter().flat_map(|from| all.iter().map(move |to| (*from, *to)));
-    let links: BTreeSet<_> = pairs.filter(|(from, to)| across(from, to)).collect();
-    cluster.schedule(Duration::ZERO, Action::Partition(links));
+    let blocked = links(nodes).filter(|(from, to)| across(from, to)).collect();
+    cluster.schedule(Duration::ZERO, Action::Partition(blocked));
     // Append an operation on each side, so that the nodes notice the missing acknowledgments.
     cluster.schedule(Duration::from_millis(1), Action::Append(rest[0]));
     cluster.schedule(Duration::from_millis(1), Action::Append(0));
@@ -147,14 +147,18 @@ fn an_idle_follower_detects_an_unreachable_hub_a_second_time() {
 }
 
 #[test]
-fn a_node_that_cannot_send_still_receives_a_long_log_in_chunks() {
-    let mut cluster = settled(3, &mut Rng::new(1));
-    cluster.schedule(Duration::ZERO, Action::Partition(BTreeSet::from([(2, 0), (2, 1)])));
-    for _ in 0..40_000 {
+fn nodes_that_cannot_send_still_receive_a_long_log_in_chunks() {
+    // With two such nodes, each is pinged between two of its chunks.
+    let mut cluster = settled(4, &mut Rng::new(1));
+    cluster.schedule(Duration::ZERO, Action::Partition(links(4).filter(|(from, _)| *from >= 2).collect()));
+    cluster.append(1);
+    cluster.advance(Duration::from_secs(5));
+    for _ in 0..60_000 {
         cluster.schedule(Duration::ZERO, Action::Append(1));
     }
     let last = cluster.append(1);
-    assert!(cluster.advance_until(Duration::from_secs(30), |cluster| cluster.holds(2, last)));
+    let is_everywhere = |cluster: &Cluster| cluster.holds(2, last) && cluster.holds(3, last);
+    assert!(cluster.advance_until(Duration::from_secs(30), is_everywhere));
 }
 
 #[test]
