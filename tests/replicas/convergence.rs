@@ -14,10 +14,10 @@ const FAULT_DURATION: Duration = Duration::from_secs(8);
 /// The time from Maelstrom's last heal to its final reads.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(10);
 
-/// The largest `--max-staleness` that is promised to meet [`RECOVERY`].
-const MAX_TIMELY_STALENESS: Duration = Duration::from_millis(1700);
+/// A cluster with a larger `--max-staleness` gets two more rounds to converge.
+const MAX_TIMELY_STALENESS: Duration = Duration::from_secs(3);
 
-/// Returns the time in which a cluster must converge. With a large staleness bound, it gets two more rounds.
+/// Returns the time in which a cluster must converge.
 fn time_to_converge(cluster: &Cluster) -> Duration {
     match cluster.settings.max_staleness {
         Some(staleness) if staleness > MAX_TIMELY_STALENESS => RECOVERY + 2 * staleness,

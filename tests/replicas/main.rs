@@ -27,6 +27,7 @@ mod network;
 mod old_incarnations;
 mod oracle;
 mod overload;
+mod quiet;
 mod recording_node;
 mod redundancy;
 mod routes;

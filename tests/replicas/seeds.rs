@@ -18,12 +18,13 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().and_then(|number| number.parse().ok())
 }
 
-/// Runs `test` once for each seed. The environment variable `SEEDS` overrides the number of seeds, and `SEED` selects a
-/// single seed. `test_name` appears in the replay command.
+/// Runs `test` once for each seed. The environment variable `SEEDS` overrides the number of seeds, `FIRST_SEED` sets
+/// the first one, and `SEED` selects a single seed. `test_name` appears in the replay command.
 pub(crate) fn each_seed(test_name: &'static str, default_seeds: u64, mut test: impl FnMut(u64)) {
+    let first_seed = number("FIRST_SEED").unwrap_or(0);
     let seeds = match number("SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("SEEDS").unwrap_or(default_seeds),
+        None => first_seed..first_seed + number("SEEDS").unwrap_or(default_seeds),
     };
     for seed in seeds {
         let _replay = Replay { test_name, seed };
