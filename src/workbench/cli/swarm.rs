@@ -83,7 +83,7 @@ pub(super) struct SwarmArguments {
     pub(super) config: ConfigFile,
     /// Number of nodes, or a range such as 3-5
     ///
-    /// Number of nodes in each test, or a range such as 3-5 [default: mostly 3 to 5, at times 2 to 10 or 25]
+    /// Number of nodes in each test, or a range such as 3-5 [default: mostly 3 to 5, at times 2 to 10, 25 or 50]
     #[arg(long, value_name = "N", help_heading = Group::Cluster.heading())]
     node_count: Option<String>,
     #[command(flatten)]

@@ -67,11 +67,9 @@ fn the_nodes_of_every_workload_pass_a_few_seeds() {
 fn assert_every_setting_passes(seed_options: &str) {
     let mut settings = Vec::new();
     for workload in ["broadcast", "g-set", "pn-counter", "kafka", "txn-rw-register"] {
-        for staleness in ["0", "300ms"] {
+        for staleness in ["0", "300ms", "1700ms"] {
             settings.push(format!("-w {workload} -- --max-staleness {staleness}"));
         }
-        // With this bound, 25 nodes can be too slow after a fault, as `docs/gossip.md` says.
-        settings.push(format!("-w {workload} --node-count 2-10 -- --max-staleness 1700ms"));
     }
     for workload in ["lin-kv", "txn-list-append"] {
         settings.push(format!("-w {workload} -- --max-delay {}ms", MAX_DELAY.as_millis()));

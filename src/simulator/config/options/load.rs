@@ -243,7 +243,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
         help: "Operations per second, across all clients",
         brief: Some("Operations per second"),
         default: Some("5"),
-        other_defaults: &[(Swarm, "random, 5 to 80")],
+        other_defaults: &[(Swarm, "random, 2 to 80")],
         brief_defaults: &[(Swarm, "random")],
         example: "1/3",
         read: |test, text| set(&mut test.rate, number(text)),
