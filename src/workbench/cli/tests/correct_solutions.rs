@@ -24,6 +24,8 @@ pub(super) struct Design {
     pub(super) clock_tick: Duration,
     /// After an `add` or a `send`, further ones for the same key are refused for this long.
     pub(super) lock_time: Duration,
+    /// Whether a node refuses every other request to list its commits.
+    pub(super) refuses_listings: bool,
 }
 
 /// The node that executes a write. The other nodes forward the request to it.
@@ -139,6 +141,7 @@ struct Solution {
     applied: usize,
     next_offsets: BTreeMap<String, usize>,
     locked_until: BTreeMap<String, Time>,
+    listing_count: usize,
     next_batch: Option<Time>,
     output: Vec<u8>,
 }
@@ -192,6 +195,7 @@ impl Solution {
             applied: 0,
             next_offsets: BTreeMap::new(),
             locked_until: BTreeMap::new(),
+            listing_count: 0,
             next_batch: None,
             output: Vec::new(),
         }
@@ -263,10 +267,17 @@ impl Solution {
     /// Executes or refuses a request, and returns the body of its reply.
     fn execute(&mut self, request: &Json, now: Time) -> Json {
         let kind = text(&request["type"]);
+        let refusal = json!({"type": "error", "code": TEMPORARILY_UNAVAILABLE, "in_reply_to": request["msg_id"]});
+        if kind == "list_committed_offsets" && self.design.refuses_listings {
+            self.listing_count += 1;
+            if self.listing_count.is_multiple_of(2) {
+                return refusal;
+            }
+        }
         if kind == "add" || kind == "send" {
             let locked_until = self.locked_until.entry(request["key"].to_string()).or_insert(now);
             if now < *locked_until {
-                return json!({"type": "error", "code": TEMPORARILY_UNAVAILABLE, "in_reply_to": request["msg_id"]});
+                return refusal;
             }
             *locked_until = now + self.design.lock_time;
         }

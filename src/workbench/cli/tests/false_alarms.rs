@@ -18,6 +18,7 @@ const USUAL: Design = Design {
     batch_interval: Duration::from_millis(100),
     clock_tick: Duration::from_nanos(1),
     lock_time: Duration::ZERO,
+    refuses_listings: false,
 };
 const LAGGING: Design = Design { batch_interval: Duration::from_secs(3), ..USUAL };
 const LAGGING_FOLLOWERS: Design = Design { writer: Writer::Leader, ..LAGGING };
@@ -34,6 +35,11 @@ const SOLUTIONS: &[(&str, Design, &[&str])] = &[
         &["4", "5a", "5b", "5c"],
     ),
     ("followers forward writes, and lag by seconds", LAGGING_FOLLOWERS, &["4", "5b", "5c"]),
+    (
+        "followers lag, and refuse to list their commits",
+        Design { refuses_listings: true, ..LAGGING_FOLLOWERS },
+        &["5b"],
+    ),
     ("each key has an owner", Design { writer: Writer::KeyOwner, ..USUAL }, &["5b", "5c"]),
     ("each key has an owner, and copies lag by seconds", Design { writer: Writer::KeyOwner, ..LAGGING }, &["5b"]),
     (
@@ -119,5 +125,16 @@ fn a_commit_that_is_listed_late_is_a_warning_unless_the_node_is_alone_or_the_tes
         let findings = judgement.assessment().expect("no node crashes").not_passed_if_strict();
         let anomalies: Vec<_> = findings.iter().flat_map(|it| it.anomaly_names()).collect();
         assert_eq!((judgement.verdict(), anomalies), (verdict, vec!["forgotten-commit"]), "{test}");
+    }
+}
+
+#[test]
+fn a_node_that_catches_up_during_the_recovery_meets_its_challenge_even_if_it_is_slow_or_refuses_to_answer() {
+    let slow = Design { batch_interval: Duration::from_secs(8), ..LAGGING_FOLLOWERS };
+    for design in [slow, Design { refuses_listings: true, ..slow }] {
+        let judgement = run(design, config("--challenge 5b --rate 300 --time-limit 15 --seed 1"));
+        let findings = judgement.assessment().expect("no node crashes").not_passed_if_strict();
+        assert!(findings.iter().any(|it| it.anomaly_names() == ["forgotten-commit"]), "{design:?}");
+        assert_eq!(judgement.verdict(), Verdict::True, "{design:?}");
     }
 }

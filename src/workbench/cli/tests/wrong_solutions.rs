@@ -49,6 +49,12 @@ pub(super) enum Mistake {
     /// A poll returns no messages.
     ServesNothing,
     ForgetsCommits,
+    /// A node throws away the commits that it acknowledges, but lists those of the other nodes.
+    DropsOwnCommits,
+    /// A commit erases the commits of all other keys.
+    ErasesOtherCommits,
+    /// A listing has only the first key of its request.
+    ListsFirstKey,
 
     DropsLastStep,
     KeepsFirstValue,
@@ -100,6 +106,8 @@ pub(super) struct WrongSolution {
     reply_count: usize,
     /// The writes by key, in the order in which they were made.
     writes: BTreeMap<i64, Vec<Write>>,
+    /// The node and the offsets of each commit, in order.
+    commits: Vec<(String, Json)>,
     /// A transaction whose reply waits for the next transaction on its node.
     held: Option<Exchange>,
 }
@@ -126,7 +134,15 @@ impl Tap for WrongSolution {
 
 impl WrongSolution {
     pub(super) const fn new(mistake: Mistake, scope: Scope) -> Self {
-        Self { mistake, scope, requests: BTreeMap::new(), reply_count: 0, writes: BTreeMap::new(), held: None }
+        Self {
+            mistake,
+            scope,
+            requests: BTreeMap::new(),
+            reply_count: 0,
+            writes: BTreeMap::new(),
+            commits: Vec::new(),
+            held: None,
+        }
     }
 
     /// Returns the mistake that a node makes for a key.
@@ -186,6 +202,10 @@ impl WrongSolution {
             "read" if mistake == Mistake::LosesWrites => Some(("value", json!(integer(&reply["body"]["value"]) / 2))),
             "send" => Some(("offset", json!(self.append(exchange)))),
             "poll" => Some(("msgs", self.poll(exchange))),
+            "commit_offsets" => {
+                self.commits.push((node.clone(), request["offsets"].clone()));
+                None
+            }
             "list_committed_offsets" => Some(("offsets", self.list_commits(exchange))),
             "txn" => Some(("txn", self.execute(exchange))),
             _ => None,
@@ -270,15 +290,26 @@ impl WrongSolution {
 
     fn list_commits(&self, Exchange { node, request, reply, .. }: &Exchange) -> Json {
         let mut offsets = reply["body"]["offsets"].as_object().expect("the reply has offsets").clone();
-        for key in items(&request["keys"]) {
-            let mistake = self.mistake_at(node, integer(key));
-            if mistake == Mistake::ForgetsCommits {
-                offsets.remove(&text(key));
-            } else if mistake == Mistake::Invents {
-                offsets.insert(text(key), json!(INVENTED));
-            }
+        for (position, key) in items(&request["keys"]).iter().enumerate() {
+            let name = text(key);
+            let is_in_last_commit = self.commits.last().is_some_and(|(_, last)| last.get(&name).is_some());
+            let listed = match self.mistake_at(node, integer(key)) {
+                Mistake::Invents => Some(INVENTED),
+                Mistake::DropsOwnCommits => self.highest_commit_of_others(node, &name),
+                Mistake::ForgetsCommits => None,
+                Mistake::ErasesOtherCommits if !is_in_last_commit => None,
+                Mistake::ListsFirstKey if position > 0 => None,
+                _ => continue,
+            };
+            offsets.remove(&name);
+            offsets.extend(listed.map(|offset| (name, json!(offset))));
         }
         Json::Object(offsets)
+    }
+
+    fn highest_commit_of_others(&self, node: &str, key: &str) -> Option<i64> {
+        let of_others = self.commits.iter().filter(|(committer, _)| committer != node);
+        of_others.filter_map(|(_, offsets)| offsets[key].as_i64()).max()
     }
 
     /// Executes a transaction, and returns its steps with their results.
