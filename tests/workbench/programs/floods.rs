@@ -169,3 +169,23 @@ fn a_node_that_computes_for_longer_than_the_test_gets_a_warning_that_is_not_in_t
     let Outcome { stdout, stderr, .. } = Outcome::of(command.arg(node).args(["--", "computes"]).current_dir(&folder));
     assert!(stderr.contains("Computing takes no virtual time") && !stdout.contains("Computing"), "{stdout}{stderr}");
 }
+
+/// Asserts whether a design of `replies_in_runs.py`, with runs of a given length, misses challenge 6b for a flood.
+fn assert_verdict_with_runs(design: &str, length: &str, seed: u64) {
+    let Some((_folder, node)) = program("replies_in_runs.py") else { return };
+    let arguments = [design, length].map(Path::new);
+    let run = run_without_search(&node, seed, "-w txn-rw-register --challenge 6b --time-limit 1", &arguments);
+    let is_flood = design == "echoes";
+    let verdict = (run.status, run.reports("messages kept circulating"));
+    assert_eq!(verdict, (i32::from(is_flood), is_flood), "{design} {length}, seed {seed}: {}", run.stdout);
+}
+
+#[test]
+#[ignore = "slow: run by .ci/thorough"]
+fn a_loop_is_found_behind_runs_of_replies_but_correct_nodes_with_such_runs_pass() {
+    for seed in 1..=3 {
+        for (design, length) in [("echoes", "40"), ("echoes", "100"), ("once", "100"), ("resends", "6")] {
+            assert_verdict_with_runs(design, length, seed);
+        }
+    }
+}
