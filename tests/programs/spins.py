@@ -2,7 +2,8 @@
 """An echo node that is busy in the way that its argument names. The modes in `ENDLESS` never reply to a request.
 
 The mode `measure` is no node. It prints the number of bursts that take one second of CPU time, which a program in
-virtual time cannot find out. The modes `starts_slowly` and `reaps_child` take that number as their second argument.
+virtual time cannot find out. The modes `starts_slowly`, `reaps_child` and `computes_long` take that number as their
+second argument. With the argument `ticks`, the node also has a timer thread.
 """
 
 import itertools
@@ -42,6 +43,19 @@ def computes():
 
 def starts_processes():
     os.system("true")
+
+
+def tick():
+    while True:
+        time.sleep(0.02 if MODE == "awaits_tick" else 0.1)
+        has_ticked.set()
+
+
+def await_tick():
+    """Spins until the timer thread has run."""
+    has_ticked.clear()
+    while not has_ticked.is_set():
+        pass
 
 
 def burst():
@@ -88,6 +102,7 @@ logging.basicConfig()
 LOG = logging.getLogger(__name__)
 lines = queue.SimpleQueue()
 request_numbers = itertools.count()
+has_ticked = threading.Event()
 
 
 def handle(line):
@@ -100,6 +115,10 @@ def handle(line):
         reply["echo"] = body["echo"]
         if MODE == "reaps_child" and next(request_numbers) == 0:
             reap_busy_child()
+        if MODE == "awaits_tick":
+            await_tick()
+        if MODE == "computes_long":
+            compute(1.5, between_bursts=lambda: None)
         if "together" in sys.argv:
             # All nodes wake at the next whole second.
             time.sleep(1 - time.time() % 1)
@@ -121,6 +140,8 @@ if MODE == "measure":
     sys.exit()
 
 print("started", file=sys.stderr)
+if "ticks" in sys.argv:
+    threading.Thread(target=tick, daemon=True).start()
 if "threaded" in sys.argv:
     threading.Thread(target=read_lines).start()
     while True:

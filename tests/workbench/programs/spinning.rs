@@ -21,11 +21,11 @@ fn run_spins(arguments: &str, options: &str) -> Option<Run> {
 }
 
 /// Runs a mode that needs a certain amount of CPU time, after measuring the machine's speed outside the tracer.
-fn run_calibrated(mode: &str, options: &str) -> Option<Run> {
+fn run_calibrated(mode: &str, further_arguments: &str, options: &str) -> Option<Run> {
     let (_folder, node) = program("spins.py")?;
     let Outcome { status, stdout: bursts_per_second, text, .. } = Outcome::of(tools::command(node).arg("measure"));
     assert_eq!(status, 0, "{text}");
-    run_spins(&format!("{mode} {}", bursts_per_second.trim()), options)
+    run_spins(format!("{mode} {} {further_arguments}", bursts_per_second.trim()).trim(), options)
 }
 
 /// Asserts that nodes in this mode abort their test.
@@ -72,6 +72,25 @@ fn endless_loops_that_log_or_compute_abort_the_test_however_many_nodes_enter_the
     }
 }
 
+/// The threads hand over Python's lock with calls that jitter delays, so for a moment no thread is ready.
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn an_endless_loop_beside_a_timer_thread_aborts_the_test() {
+    assert_aborted("computes ticks", "--node-count 1");
+    assert_aborted("computes ticks threaded", "--node-count 3");
+}
+
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn handlers_that_spin_or_compute_beside_a_timer_thread_pass_if_they_keep_replying() {
+    let options = "--node-count 1 --concurrency 4 --rate 100";
+    let Some(run) = run_spins("awaits_tick ticks", &format!("{options} --time-limit 2")) else { return };
+    assert!(run.status == 0, "{}", run.stdout);
+
+    let Some(run) = run_calibrated("computes_long", "ticks", &format!("{options} --time-limit 1")) else { return };
+    assert!(run.status == 0, "{}", run.stdout);
+}
+
 /// With jitter, the calls of such a loop take time, so it cannot be told from a correct loop that polls.
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
@@ -97,7 +116,7 @@ fn a_thread_that_polls_with_calls_that_take_time_passes() {
 #[ignore = "slow; run by .ci/thorough"]
 fn the_time_for_starting_does_not_count_against_a_node_that_has_started() {
     let options = "--node-count 2 --rate 5 --time-limit 1 --jitter none";
-    let Some(run) = run_calibrated("starts_slowly", options) else { return };
+    let Some(run) = run_calibrated("starts_slowly", "", options) else { return };
     assert!(run.status == 0, "{}", run.stdout);
 }
 
@@ -105,7 +124,7 @@ fn the_time_for_starting_does_not_count_against_a_node_that_has_started() {
 #[ignore = "slow; run by .ci/thorough"]
 fn the_cpu_time_of_a_reaped_child_does_not_count_as_one_computation() {
     let options = "--node-count 1 --rate 5 --time-limit 1 --jitter none";
-    let Some(run) = run_calibrated("reaps_child", options) else { return };
+    let Some(run) = run_calibrated("reaps_child", "", options) else { return };
     assert!(run.status == 0 && run.log.contains("reaped"), "{}", run.stdout);
 }
 
