@@ -8,7 +8,8 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, Error as _, IgnoredAny, MapAccess, Visitor};
+use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
 use crate::edn::Value;
@@ -122,7 +123,56 @@ fn parse_value(text: &str, depth: usize) -> Result<Value, serde_json::Error> {
                 Err(_) => Ok(Value::Big(text.into())),
             }
         }
-        _ => Ok(Value::Float(serde_json::from_str(text)?)),
+        _ => Ok(Value::Float(nearest_float(text)?)),
+    }
+}
+
+/// Reads a JSON number as the nearest `f64`. The parser of `serde_json` can miss that by a bit, and the feature that
+/// corrects this would also change the programs that depend on us.
+fn nearest_float(text: &str) -> Result<f64, serde_json::Error> {
+    // `str::parse` also accepts forms that JSON forbids, such as `inf` and `.5`.
+    serde_json::from_str::<IgnoredAny>(text)?;
+    let number: f64 = text.parse().map_err(serde_json::Error::custom)?;
+    if number.is_finite() { Ok(number) } else { Err(serde_json::Error::custom("number out of range")) }
+}
+
+/// Parses JSON like `serde_json::from_str`, but reads each float as the nearest `f64`.
+pub fn tree(text: &str) -> Result<Json, serde_json::Error> {
+    let mut tree = serde_json::from_str(text)?;
+    correct_floats(&mut tree, text)?;
+    Ok(tree)
+}
+
+/// Reads the floats of `tree` again from the `text` from which it was parsed.
+fn correct_floats(tree: &mut Json, text: &str) -> Result<(), serde_json::Error> {
+    if !has_float(tree) {
+        return Ok(());
+    }
+    match tree {
+        Json::Array(items) => {
+            let texts: Vec<&RawValue> = serde_json::from_str(text)?;
+            for (item, item_text) in items.iter_mut().zip(texts) {
+                correct_floats(item, item_text.get())?;
+            }
+        }
+        Json::Object(fields) => {
+            for (name, field_text) in members(text)? {
+                let field = fields.get_mut(&*name).expect("both come from the same text");
+                correct_floats(field, field_text.get())?;
+            }
+        }
+        Json::Number(_) => *tree = nearest_float(text.trim())?.into(),
+        Json::Null | Json::Bool(_) | Json::String(_) => unreachable!("the value has a float"),
+    }
+    Ok(())
+}
+
+fn has_float(tree: &Json) -> bool {
+    match tree {
+        Json::Number(number) => number.is_f64(),
+        Json::Array(items) => items.iter().any(has_float),
+        Json::Object(fields) => fields.values().any(has_float),
+        Json::Null | Json::Bool(_) | Json::String(_) => false,
     }
 }
 
@@ -183,6 +233,24 @@ mod tests {
         assert_eq!(value("5.0").ok(), Some(Value::Float(5.0)));
         assert_eq!(value("99999999999999999999").ok(), Some(Value::Big("99999999999999999999".into())));
         assert!(value("01").is_err());
+    }
+
+    #[test]
+    fn neighboring_floats_stay_different_at_any_depth() {
+        for start in [1.0_f64, 0.1, -123_456.789, 1e-300, 1.7e308] {
+            for number in (0..200).map(|step| f64::from_bits(start.to_bits() + step)) {
+                assert_eq!(value(&format!("{number:?}")).ok(), Some(Value::Float(number)));
+                let nested = format!(r#"{{"a": 0.5, "a": [1, {{"b": {number:?}}}]}}"#);
+                assert_eq!(tree(&nested).ok(), Some(serde_json::json!({"a": [1, {"b": number}]})));
+            }
+        }
+    }
+
+    #[test]
+    fn a_float_that_json_forbids_or_that_is_out_of_range_is_refused() {
+        for text in [".5", "1.", "+1.0", "01.5", "inf", "NaN", "1e999", ""] {
+            assert!(value(text).is_err() && tree(text).is_err(), "{text}");
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ pub(crate) mod bodies;
 mod contacts;
 mod exchanges;
 pub(crate) mod faults;
-mod messages;
+pub(crate) mod messages;
 mod operations;
 pub(crate) mod place;
 pub(crate) mod run_info;

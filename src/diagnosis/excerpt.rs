@@ -4,6 +4,7 @@
 //! short members of an object, such as `type`, and both ends of a list.
 
 use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::json;
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Value as Json;
@@ -164,7 +165,7 @@ pub(crate) fn excerpt(text: &str, max_chars: usize, focus: &[Focus]) -> String {
     if fits(text, max_chars) {
         return text.to_owned();
     }
-    match serde_json::from_str(text) {
+    match json::tree(text) {
         Ok(json) => shorten(&json, max_chars, focus, 0),
         Err(_) => both_ends(text, max_chars),
     }

@@ -80,7 +80,7 @@ pub use question::{Question, QuestionError};
 pub use reported::violated_facts;
 pub(crate) use requests::may_be_from_follower;
 pub use sites::{NoOrigin, Site, SiteEvent};
-pub(crate) use stalls::StallFailure;
+pub(crate) use stalls::{StallFailure, lagging_node_with_traffic};
 pub use step_facts::{BadWrite, StepFact};
 pub(crate) use stuck::shows_lasting_silence;
 pub use stuck::silent_nodes;

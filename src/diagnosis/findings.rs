@@ -10,7 +10,7 @@ use gossip_gloomers_simulator::network::MessageRecord;
 
 use crate::explain::{
     Evidence, ExplainedAnomalies, Explanation, Hint, ReportLine, StallFailure, Topic, cost, disagreement, failed_check,
-    may_be_from_follower, shows_lasting_silence, stalled_majority, unusual_events,
+    lagging_node_with_traffic, may_be_from_follower, shows_lasting_silence, stalled_majority, unusual_events,
 };
 use crate::locate::Locations;
 use crate::trace::{MARK, Story, TraceSubject};
@@ -180,8 +180,10 @@ impl Findings {
     /// Adds the traffic of a stall to the first finding, and returns whether that has changed. Call this after
     /// [`Self::add_locations`], because the line on which a request hangs says more.
     pub fn show_stall(&mut self, evidence: &Evidence<'_>) -> bool {
-        let Some((stall, index)) = self.stall.take().zip(self.first_index()) else { return false };
-        let Some(finding) = stall.with_traffic(evidence, &self.explanations[index]) else { return false };
+        let Some(index) = self.first_index() else { return false };
+        let first = &self.explanations[index];
+        let stalled = self.stall.take().and_then(|stall| stall.with_traffic(evidence, first));
+        let Some(finding) = stalled.or_else(|| lagging_node_with_traffic(evidence, first)) else { return false };
         if !finding.steps.starts_with(&self.explanations[index].steps) {
             // The story leads up to the steps that are gone.
             self.story = None;
@@ -207,6 +209,18 @@ impl Findings {
         } else if !self.has_definite_explanation(failures) {
             self.lead_with_checks(evidence, failures);
         }
+    }
+
+    /// Leads with the breakdown of the cost, if the `failures` are only the limits of a challenge and the cost is known.
+    /// Returns whether it has.
+    pub fn explain_missed_limits(&mut self, evidence: &Evidence<'_>, failures: &[CheckFailure<'_>]) -> bool {
+        if !matches!(failures, [only] if only.check() == Some(Check::Limits)) {
+            return false;
+        }
+        let Some(cost) = cost(evidence) else { return false };
+        self.explanations.retain(|it| it.topic != Topic::Cost);
+        self.insert_as_only_important(cost);
+        true
     }
 
     /// Accounts for `failures` that include the check of progress, which failed for this `reason`.

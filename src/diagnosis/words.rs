@@ -61,6 +61,23 @@ impl From<Vec<String>> for NodeList {
     }
 }
 
+impl NodeList {
+    /// The maximum number of names in the compact form.
+    const MAX_COMPACT_NAMES: usize = 4;
+
+    /// Formats the nodes for a narrow row, as in `n1..n4`, `n0,n2` or `n0,n2,n4,n6+3`.
+    #[must_use]
+    pub fn compact(&self) -> String {
+        if let [first, _, .., last] = &self.names[..]
+            && self.is_range
+        {
+            return format!("{first}..{last}");
+        }
+        let (shown, omitted) = self.names.split_at(self.names.len().min(Self::MAX_COMPACT_NAMES));
+        if omitted.is_empty() { shown.join(",") } else { format!("{}+{}", shown.join(","), omitted.len()) }
+    }
+}
+
 impl Display for NodeList {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match &self.names[..] {

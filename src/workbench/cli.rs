@@ -6,6 +6,7 @@ mod completions;
 mod debug;
 mod explain;
 mod manual;
+mod notes;
 pub mod options;
 mod output;
 mod phases;
@@ -35,11 +36,12 @@ use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::cluster::traced::withhold_descriptors;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
+use crate::cli::notes::warn;
 use crate::cli::options::help::{heading, workload_names, workloads};
 use crate::cli::options::{
     CommonArguments, ConfigFile, Rejection, TestArguments, did_you_mean, parse, suggest_command,
 };
-use crate::cli::output::{HANGING_INDENT, ReportWriter, warn, wrap_message};
+use crate::cli::output::{HANGING_INDENT, ReportWriter, wrap_message};
 use crate::exit_status::{BAD_ARGUMENTS, BROKEN, INTERRUPTED, VALID};
 use crate::report::screen::{LABEL_WIDTH, Screen};
 use crate::report::store::ROOT;

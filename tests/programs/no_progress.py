@@ -4,6 +4,8 @@
 gap      lin-kv. After a lost entry, a backup rejects all later ones, and so the primary refuses clients.
 halt     The same, but that backup ignores its primary.
 retries  broadcast or echo. n0 ignores acknowledgments, and resends ever more values for some seconds.
+
+With the second argument `chatty`, the primary also sends several types of long, frequent and harmless messages.
 """
 
 import json
@@ -76,6 +78,9 @@ def tick():
                 send(peer, type="news", value=number, msg_id=index)
         else:
             send(peer, type="entry", index=index)
+        if "chatty" in sys.argv:
+            for kind in ["heartbeat", "lease", "members", "statistics"] * 2:
+                send(peer, type=kind, **{f"a_long_field_{number}": index for number in range(8)})
 
 
 unread, due = b"", time.monotonic() + TICK

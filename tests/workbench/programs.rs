@@ -40,6 +40,7 @@ mod real_time;
 mod regressions;
 mod result_keys;
 mod scenario;
+mod screens;
 mod sealing;
 mod servers;
 mod sockets;

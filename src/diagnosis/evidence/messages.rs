@@ -8,6 +8,29 @@ use gossip_gloomers_simulator::services::Services;
 
 use super::Evidence;
 
+/// The parts that a message shares with its retransmissions, which may have another `msg_id`.
+#[derive(PartialEq, Eq, Hash)]
+pub(crate) struct MessageContent<'a> {
+    src: &'a str,
+    dest: &'a str,
+    in_reply_to: Option<&'a RequestId>,
+    fingerprint: u64,
+    /// The fingerprint has only the length of a long list.
+    long_list: Option<Vec<i64>>,
+}
+
+impl<'a> MessageContent<'a> {
+    pub(crate) fn of(record: &'a MessageRecord) -> Self {
+        Self {
+            src: &record.src,
+            dest: &record.dest,
+            in_reply_to: record.header.in_reply_to.as_ref(),
+            fingerprint: record.header.fingerprint,
+            long_list: record.array.as_ref().map(|array| array.list().iter().collect()),
+        }
+    }
+}
+
 /// Returns whether a name is that of a service, such as `seq-kv`.
 pub(crate) fn is_service(name: &str) -> bool {
     Services::NAMES.contains(&name)
@@ -128,6 +151,14 @@ impl<'a> Evidence<'a> {
     /// Returns this message and all later ones.
     pub(crate) fn messages_since(&self, message: &MessageRecord) -> &'a [MessageRecord] {
         &self.journal.records()[self.messages_before(message).len()..]
+    }
+
+    /// Returns the first arrival of a later message with the same sender, receiver and content.
+    pub(crate) fn arrival_of_copy(&self, message: &MessageRecord) -> Option<Time> {
+        let content = MessageContent::of(message);
+        let later = self.messages_since(message).iter().skip(1);
+        let similar = later.filter(|it| it.header.fingerprint == message.header.fingerprint);
+        similar.filter(|it| MessageContent::of(it) == content).flat_map(MessageRecord::arrivals).min()
     }
 
     /// Returns whether both the sender and the receiver are nodes or services.

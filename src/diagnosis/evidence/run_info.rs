@@ -107,10 +107,16 @@ impl RunInfo {
         matches!(self.interruption, Some(Interruption::DuringHistory))
     }
 
-    /// Returns whether a final failure, a flood or Ctrl-C ended the test early. Such a run cannot show that something
-    /// never happens, because the next timer might have made it happen.
+    /// Returns whether a final failure ended the test early.
+    pub const fn is_settled(&self) -> bool {
+        self.settled_at_ns.is_some()
+    }
+
+    /// Returns whether the history is only the start of a test, because a final failure, a flood or Ctrl-C ended the
+    /// test early. Such a run cannot show that something never happens, because the next timer might have made it
+    /// happen.
     pub const fn has_ended_early(&self) -> bool {
-        self.settled_at_ns.is_some() || self.is_flooded || self.has_interrupted_history()
+        self.is_settled() || self.is_flooded || self.has_interrupted_history()
     }
 
     /// Returns the guarantees of the clients. A journal records only which kind of client the test had.

@@ -1,5 +1,6 @@
 //! Visits the numbers, strings and member names in a message body, each with its path and the keys around it.
 
+use gossip_gloomers_checker::json;
 use gossip_gloomers_simulator::network::{EmbeddedList, MessageRecord};
 use gossip_gloomers_simulator::workload::roles::{ENVELOPE, Role, Roles};
 use serde_json::{Map, Value as Json};
@@ -40,7 +41,7 @@ impl Scalar<'_> {
 fn parse_nested_json(value: &mut Json) {
     if let Json::String(text) = value
         && text.starts_with(['{', '['])
-        && let Ok(inner) = serde_json::from_str(text)
+        && let Ok(inner) = json::tree(text)
     {
         *value = inner;
     }
@@ -58,7 +59,7 @@ const NUMERIC_NAME: &str = "*";
 
 /// Parses the fields of a body, apart from its envelope. Returns `None` if the body is not a JSON object.
 fn payload_fields(body: &str) -> Option<Map<String, Json>> {
-    let Ok(Json::Object(mut fields)) = serde_json::from_str(body) else { return None };
+    let Ok(Json::Object(mut fields)) = json::tree(body) else { return None };
     fields.retain(|name, _| !ENVELOPE.contains(&name.as_str()));
     fields.values_mut().for_each(parse_nested_json);
     Some(fields)

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use gossip_gloomers_checker::json;
 use gossip_gloomers_runtime::wire::ErrorCode;
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
@@ -103,7 +104,7 @@ impl KvCall<'_> {
         let Some(key) = &item.key else { return false };
         let Some(attempted) = self.attempted_value(key) else { return false };
         // A call holds only valid JSON, so an item that does not parse equals nothing in it.
-        let Ok(value) = item.value.parse::<Json>() else { return false };
+        let Ok(value) = json::tree(&item.value) else { return false };
         *attempted == value || attempted.as_array().is_some_and(|list| list.contains(&value))
     }
 
@@ -247,8 +248,8 @@ fn contrasted(value: &Json, other: &Json) -> String {
 /// Parses a request and its reply. Returns `None` if either is malformed, the request never arrived, or the reply is
 /// an unexpected error.
 fn parse_call<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a MessageRecord) -> Option<KvCall<'a>> {
-    let request_body: Json = serde_json::from_str(&request.body).ok()?;
-    let reply_body: Json = serde_json::from_str(&reply.body).ok()?;
+    let request_body = json::tree(&request.body).ok()?;
+    let reply_body = json::tree(&reply.body).ok()?;
     let arrival = request.arrivals().next()?;
 
     let error_code = &reply_body["code"];

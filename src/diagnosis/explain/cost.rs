@@ -27,12 +27,16 @@ const GROWTH_PARTS: usize = 5;
 /// The minimum number of messages in each of those parts.
 const MIN_PART_LEN: usize = 5;
 
-/// Explains the path of the slowest value and the number of messages per value. Returns `None` if no value became
-/// stable or the servers exchanged no messages.
+/// Explains the path of the slowest value and the number of messages per value. A run that ended early has only its
+/// messages broken down. Returns `None` if the servers exchanged no messages, or if no value of a whole run became
+/// stable.
 #[must_use]
 pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
     if evidence.workload_data() != Data::Set || !evidence.has_server_messages() {
         return None;
+    }
+    if evidence.setting.has_ended_early() {
+        return Some(cost_of_partial_run(evidence));
     }
     let stable = stable_elements(evidence.history);
     let slowest = stable.last()?;
@@ -43,9 +47,20 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
     Some(Explanation { value: Some(name), ..Explanation::new(Topic::Cost, title, steps) })
 }
 
+fn cost_of_partial_run(evidence: &Evidence<'_>) -> Explanation {
+    let mut steps = vec![frequent_types(evidence, truncated_at_us(evidence))];
+    steps.extend(growing_types(evidence));
+    Explanation::new(Topic::Cost, "the messages that the servers sent before the test ended early".to_owned(), steps)
+}
+
+/// Returns the time from which the journal lacks the messages between servers, if it has been truncated.
+fn truncated_at_us(evidence: &Evidence<'_>) -> Option<i64> {
+    evidence.journal.truncated_at().servers.map(|end| evidence.us(end))
+}
+
 /// Breaks down the delay of the `slowest` of the `stable` values, and then the number and the size of the messages.
 fn cost_steps(evidence: &Evidence<'_>, stable: &[StableElement], slowest: &StableElement) -> Vec<ExplanationStep> {
-    let truncated_us = evidence.journal.truncated_at().servers.map(|end| evidence.us(end));
+    let truncated_us = truncated_at_us(evidence);
     // A value that was added later may still have been spreading when the journal was truncated.
     let added_by_us = truncated_us.map_or(i64::MAX, |end_us| end_us - ms_to_us(slowest.latency_ms));
     let values = slowest_values(evidence, stable, added_by_us);

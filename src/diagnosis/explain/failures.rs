@@ -49,8 +49,7 @@ impl FailedOperations {
             }
         }
 
-        let was_cut_short = evidence.setting.settled_at_ns.is_some();
-        if was_cut_short {
+        if evidence.setting.is_settled() {
             // The rest of the test might have had the missing successes, but could not have undone a malformed reply.
             failed.decisive.retain(|it| it.topic == Topic::MalformedReply);
             failed.refused.clear();
@@ -189,6 +188,7 @@ impl<'a> FailureGroup<'a> {
         } else {
             format!("{count} of {invoked} {f} operations did not succeed")
         };
-        format!("{summary} ({error}). The first was:")
+        // A page lists the title without the example that follows it in a terminal.
+        format!("{summary} ({error}), starting with operation {}", self.example.index)
     }
 }

@@ -1,9 +1,10 @@
 //! Shows what the servers were sending in the period that proved a stall.
 
+use gossip_gloomers_simulator::cluster::facts::Rule;
 use gossip_gloomers_simulator::judge::Check;
 use gossip_gloomers_simulator::network::{PeriodTraffic, QuotedMessage, RecurringMessages, SilentNodes};
 
-use super::{Claim, Evidence, Explanation, ExplanationStep, StepFact, Topic};
+use super::{Claim, Evidence, Explanation, ExplanationStep, ObservedSymptom, StepFact, Topic};
 use crate::words::{NodeList, node_list};
 
 /// A failure of the check `progress` or `majority`.
@@ -46,6 +47,21 @@ impl StallFailure {
         explanation.steps.extend(traffic_steps(evidence, &period.traffic, &[]));
         Some(explanation)
     }
+}
+
+/// Returns the `finding` of a node that has not caught up with a converging fact, with the traffic of the period in
+/// which it should have. Returns `None` for any other finding, or if the traffic is unknown.
+pub(crate) fn lagging_node_with_traffic(evidence: &Evidence<'_>, finding: &Explanation) -> Option<Explanation> {
+    let mut lags = evidence.setting.fact_violations.iter().filter(|violation| violation.rule == Rule::Converge);
+    let is_lag = lags.any(|violation| finding.symptom == ObservedSymptom::Fact(violation.kind()));
+    if !is_lag || evidence.has_socket_data() {
+        return None;
+    }
+
+    let period = evidence.setting.stalled_period.as_ref()?;
+    let mut explanation = finding.clone();
+    explanation.steps.extend(traffic_steps(evidence, &period.traffic, &[]));
+    Some(explanation)
 }
 
 impl Explanation {

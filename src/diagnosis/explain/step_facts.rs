@@ -127,22 +127,22 @@ facts! {
         /// The period that proved a stall. It had no fault, except that the nodes in `cut_off` were unreachable.
         StalledPeriod { from_us: i64, to_us: i64, cut_off: Vec<String> } => {
             let faults = if cut_off.is_empty() { "no fault".to_owned() } else { format!("{} cut off", list(cut_off)) };
-            format!("Server messages by type, {} to {}, with {faults}:", seconds(*from_us), seconds(*to_us))
+            let period = format!("{} to {}, with {faults}", seconds(*from_us), seconds(*to_us));
+            format!("Server messages by type, {period}. Each row has the fields of its last message:")
         },
         /// The messages of one type that servers kept sending in that period.
         KeptSending { senders: NodeList, receivers: NodeList, count: usize, last: QuotedMessage } => {
-            let receivers = if senders == receivers { "each other".to_owned() } else { receivers.to_string() };
-            format!("{senders} sent {} to {receivers}, last: {}", counted(*count, "message"), last.body)
+            format!("{} -> {}  {count} × {}", senders.compact(), receivers.compact(), last.short_body())
         },
         /// The nodes sent nothing to a server between this message and the end of that period.
         FellSilent { nodes: NodeList, last: QuotedMessage } => {
-            format!("{nodes} went silent after this message from {} to {}: {}", last.src, last.dest, last.body)
+            format!("{} went silent after {} -> {} {}", nodes.compact(), last.src, last.dest, last.short_body())
         },
         /// The nodes sent nothing to a server in the whole test.
         NeverSent { nodes: NodeList } => format!("{nodes} never sent a message to a server."),
         /// The first message from a server that a node received after it had fallen silent.
         InputAfterSilence { input: QuotedMessage } => {
-            format!("{}'s next input, from {}: {}", input.dest, input.src, input.body)
+            format!("{}'s next input, from {}: {}", input.dest, input.src, input.short_body())
         },
 
         // The path of a value.
@@ -196,7 +196,8 @@ facts! {
         /// A node returned a number as a string, or vice versa.
         WrongJsonType { node: String, returned: String, value: String } =>
             format!("{node} returned {returned} instead of {value}. These are different JSON values."),
-        /// The fates of the messages sent to a node, and the first few that did not arrive.
+        /// The fates of the messages sent to a node, and the first few whose content never arrived. `resent` counts the
+        /// undelivered messages whose content arrived in a later message.
         Deliveries {
             node: String,
             since_us: i64,
@@ -204,19 +205,14 @@ facts! {
             arrived: usize,
             refused: usize,
             lost: usize,
+            resent: usize,
             failed: Vec<u64>,
         } => format!(
             "Starting at {}, {node} was sent {}: {arrived} delivered, {refused} dropped by partitions and {lost} \
              dropped by the network.{}",
             seconds(*since_us),
             counted(*count, "message"),
-            match &failed[..] {
-                [] => String::new(),
-                some if some.len() + *arrived < *count =>
-                    format!(" The first messages that did not arrive were {}.", list(some)),
-                [only] => format!(" Message {only} did not arrive."),
-                all => format!(" Messages {} did not arrive.", list(all)),
-            }
+            describe_undelivered(count - arrived, *resent, failed)
         ),
         /// The messages in which a node received the value.
         Received { node: String, from: Vec<MessageFrom> } => format!(
@@ -406,6 +402,26 @@ impl BadWrite {
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference to the field")]
 fn disk_fault_name<S: serde::Serializer>(fault: &DiskFault, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(Fault::Disk(*fault).name())
+}
+
+/// Says how many of the `undelivered` messages were `resent` successfully, and names the `failed` ones. Each sentence
+/// starts with a space.
+fn describe_undelivered(undelivered: usize, resent: usize, failed: &[u64]) -> String {
+    let copies = match resent {
+        0 => String::new(),
+        _ if resent == undelivered => " The content of every undelivered message arrived in a later one.".to_owned(),
+        _ => format!(" The content of {} arrived in a later one.", counted(resent, "undelivered message")),
+    };
+    let missing = match failed {
+        [] => String::new(),
+        some if some.len() + resent < undelivered => {
+            let others = if resent > 0 { "other " } else { "" };
+            format!(" The first {others}messages that did not arrive were {}.", list(some))
+        }
+        [only] => format!(" Message {only} did not arrive."),
+        all => format!(" Messages {} did not arrive.", list(all)),
+    };
+    copies + &missing
 }
 
 /// Describes a cycle of transactions, such as `T1 → T2 → T1 is a dependency cycle`.

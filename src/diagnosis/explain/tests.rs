@@ -295,10 +295,39 @@ fn untraceable_values_are_reported_as_untraceable() {
     run.read(0, "[]", 21_000);
     let explanations = run.explained(None);
     let node = "n0".to_owned();
-    let deliveries =
-        StepFact::Deliveries { node, since_us: 1_000_000, count: 2, arrived: 1, refused: 0, lost: 0, failed: vec![3] };
+    let deliveries = StepFact::Deliveries {
+        node,
+        since_us: 1_000_000,
+        count: 2,
+        arrived: 1,
+        refused: 0,
+        lost: 0,
+        resent: 0,
+        failed: vec![3],
+    };
     let facts: Vec<_> = explanations[0].steps.iter().filter_map(ExplanationStep::fact).collect();
     assert_eq!(facts, [&StepFact::LossNotTraceable, &deliveries]);
+}
+
+#[test]
+fn a_dropped_message_is_not_cited_as_missing_if_its_content_arrived_later() {
+    let mut run = Run::new(1.0);
+    run.broadcast(2, 4, 1_000);
+    let delta = |msg_id: u8, data: &str| format!(r#"{{"type":"delta","msg_id":{msg_id},"data":"{data}"}}"#);
+    for body in [delta(1, "resent"), delta(2, "forgotten")] {
+        let line = format!(r#"{{"src":"n2","dest":"n0","body":{body}}}"#);
+        run.network.accept(2, line.as_bytes(), Time::from_millis(1_100)).expect("an envelope");
+    }
+    run.network.lose(0.0);
+    run.send("n2", "n0", &delta(3, "resent"), 2_000);
+    run.deliver(2_100);
+    run.read(0, "[]", 21_000);
+
+    let explanations = run.explained(None);
+    let sentence =
+        &explanations[0].steps.iter().find(|step| step.sentence.contains("was sent")).expect("a step").sentence;
+    let ending = "The content of 1 undelivered message arrived in a later one. Message 3 did not arrive.";
+    assert!(sentence.ends_with(ending), "{sentence}");
 }
 
 #[test]

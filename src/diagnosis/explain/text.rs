@@ -1,6 +1,6 @@
 //! Formats explanations for the terminal.
 
-use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::quote::{one_line, truncate_chars};
 
 use crate::excerpt::both_ends;
 use crate::explain::unusual::UnusualEvent;
@@ -11,6 +11,9 @@ use crate::words::seconds;
 
 /// The maximum line length in characters. It is generous because explanations are short and long lines wrap.
 const MAX_CHARS: usize = 400;
+
+/// The maximum length of a row of a stall's traffic, which is the width of a small terminal.
+const MAX_TRAFFIC_ROW_CHARS: usize = 80;
 
 /// The width of the time column.
 const WIDTH: usize = INDENT - 2;
@@ -109,7 +112,7 @@ impl Explanation {
         let mut entries = self.title_and_hints();
         entries.extend(step_entries(steps.iter().filter(|step| !self.is_in_hint(step) && !step.shows_traffic())));
         omit_middle(&mut entries, max_lines.saturating_add(steps_added_for_events));
-        entries.extend(step_entries(steps.iter().filter(|step| step.shows_traffic())));
+        entries.extend(steps.iter().filter(|step| step.shows_traffic()).map(traffic_entry));
 
         let mut lines = expand_sites(entries);
         lines.extend(self.closing_lines());
@@ -201,6 +204,20 @@ fn step_entries<'a>(steps: impl Iterator<Item = &'a ExplanationStep>) -> Vec<Lin
         entries.push(LineWithSites { line: labeled(&label, &step.sentence), sites: &step.sites });
     }
     entries
+}
+
+/// Formats the heading or a row of a stall's traffic. A row is cut to one line of a small terminal, so that all rows
+/// fit on its last screen.
+fn traffic_entry(step: &ExplanationStep) -> LineWithSites<'_> {
+    let label = step.time_us.map(seconds).unwrap_or_default();
+    let quotes_message = step.time_us.is_some();
+    if !quotes_message {
+        return LineWithSites { line: labeled(&label, &step.sentence), sites: &step.sites };
+    }
+
+    // Escapes take room too, and so does the ellipsis.
+    let row = format!("{label:>WIDTH$}  {}", one_line(&step.sentence));
+    LineWithSites { line: ReportLine::Step(truncate_chars(&row, MAX_TRAFFIC_ROW_CHARS - 1)), sites: &step.sites }
 }
 
 /// Returns the time for a step's label. A claim such as "no node sent the value" holds from some time onward, and that

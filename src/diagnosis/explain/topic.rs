@@ -63,7 +63,7 @@ pub enum Topic {
     Journey,
     /// The origin of a unique ID.
     Id,
-    /// The latency and the message count of a valid run.
+    /// The latency and the message count of a run that lost nothing.
     Cost,
     /// The branches of the program that never ran.
     Unreached,

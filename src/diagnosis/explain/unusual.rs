@@ -18,6 +18,7 @@ use crate::excerpt::body_excerpt;
 use crate::explain::requests::{describe_fate, error_text};
 use crate::explain::{Evidence, Explanation, Place, Topic};
 use crate::trace::Citation;
+use crate::words::seconds;
 
 /// The maximum number of events. With their source lines, they take about half of a small terminal.
 const MAX_EVENTS: usize = 3;
@@ -227,6 +228,19 @@ impl<'run> EventSearch<'_, 'run> {
         soon.find(|it| it.src == reply.dest && it.sent >= arrival)
     }
 
+    /// Returns when the content of a dropped message between nodes arrived after all. The receiver may then be at
+    /// fault, and not the sender's retries. A copy says nothing about a request that has failed meanwhile, or about a
+    /// finding whose hint has followed the messages.
+    fn arrival_of_copy(&self, record: &MessageRecord) -> Option<i64> {
+        let evidence = self.evidence;
+        let is_between_nodes = evidence.is_node(&record.src) && evidence.is_node(&record.dest);
+        let may_matter = !self.finding.topic.is_unsuccessful() && self.finding.hints.is_empty();
+        if record.has_arrived() || !is_between_nodes || !may_matter {
+            return None;
+        }
+        evidence.arrival_of_copy(record).map(|time| evidence.us(time))
+    }
+
     /// Words the oddity of a message. `request` is the request that it answers, or else the message itself.
     fn describe(&self, oddity: Oddity, record: &MessageRecord, request: &MessageRecord) -> String {
         let MessageRecord { src, dest, .. } = record;
@@ -235,7 +249,14 @@ impl<'run> EventSearch<'_, 'run> {
                 // The fate shows a drop or a duplicate, but not a delay.
                 let is_postponed = oddity == Oddity::Mistimed && !record.is_duplicated;
                 let delay = if is_postponed { "postponed, and " } else { "" };
-                format!("{src}'s {} to {dest} was {delay}{}.", noun(record), describe_fate(self.evidence, record))
+                let fate =
+                    format!("{src}'s {} to {dest} was {delay}{}.", noun(record), describe_fate(self.evidence, record));
+                match self.arrival_of_copy(record) {
+                    Some(time_us) => {
+                        format!("{fate} A later message with the same content arrived at {}.", seconds(time_us))
+                    }
+                    None => fate,
+                }
             }
             Oddity::Stale => format!("{src} answered {dest}'s {} from an old state.", noun(request)),
             Oddity::Unanswered => {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use gossip_gloomers_checker::json;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
 use gossip_gloomers_simulator::workload::roles::Role;
@@ -12,7 +13,7 @@ use super::edits::{Class, map_actions, operations, retain};
 /// Returns the request of an operation, or null for a turn.
 fn request(step: &ScenarioStep) -> Json {
     let ScenarioAction::Invoke { request, .. } = &step.action else { return Json::Null };
-    serde_json::from_str(request).expect("the plan is valid")
+    json::tree(request).expect("the plan is valid")
 }
 
 /// Returns the test after `edit` has changed its requests. `edit` also receives the index of the operation. An
@@ -23,7 +24,7 @@ fn edited(test: &TestConfig, mut edit: impl FnMut(usize, &mut Json)) -> TestConf
     map_actions(test, &test.nodes, |action| {
         let mut action = action.clone();
         let ScenarioAction::Invoke { request, .. } = &mut action else { return Some(action) };
-        let mut json = serde_json::from_str(request).expect("the plan is valid");
+        let mut json = json::tree(request).expect("the plan is valid");
         edit(index, &mut json);
         index += 1;
 

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use gossip_gloomers_checker::json;
 use gossip_gloomers_checker::quote::{one_line, truncate_chars};
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::network::{Fate, MessageRecord, StepEffect};
-use serde_json::Value as Json;
+use gossip_gloomers_simulator::network::{Fate, FieldOrder, MessageRecord, StepEffect, summarize_body};
 
 use super::event::{Event, EventKind, MIN_NOTABLE_DELAY};
 use super::folding::{FoldRole, Row};
@@ -265,23 +265,7 @@ const fn effect_label(effect: StepEffect) -> Option<&'static str> {
 /// Formats a body as its type and its fields, such as `snapshot index=26`. Long fields come last, where the text is
 /// cut. Returns `None` if the journal has only a part of the body.
 fn summarize(record: &MessageRecord) -> Option<String> {
-    let body: Json = serde_json::from_str(&record.full_body()).ok()?;
-    let mut fields = body.as_object()?.clone();
-    fields.retain(|name, _| !["type", "msg_id", "in_reply_to"].contains(&name.as_str()));
-    let text = format!("{} {}", record.header.kind_or_empty(), summarize_fields(&fields));
-    Some(truncate_chars(text.trim(), MAX_CHARS))
-}
-
-fn summarize_fields(fields: &serde_json::Map<String, Json>) -> String {
-    let mut texts: Vec<_> = fields.iter().map(|(name, value)| format!("{name}={}", summarize_value(value))).collect();
-    texts.sort_by_key(String::len);
-    texts.join(" ")
-}
-
-fn summarize_value(value: &Json) -> String {
-    match value {
-        Json::Object(fields) => format!("{{{}}}", summarize_fields(fields)),
-        Json::Array(items) if items.iter().any(Json::is_object) => format!("[{}]", counted(items.len(), "item")),
-        Json::Array(_) | Json::Null | Json::Bool(_) | Json::Number(_) | Json::String(_) => value.to_string(),
-    }
+    let body = json::tree(&record.full_body()).ok()?;
+    let text = summarize_body(&body, FieldOrder::ShortestFirst)?;
+    Some(truncate_chars(&text, MAX_CHARS))
 }

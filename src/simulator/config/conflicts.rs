@@ -25,7 +25,7 @@ impl TestConfig {
             conflicts.push(format!("--availability majority needs {needs}"));
         }
         if self.delivery == DeliveryMode::Ordered && self.repeats_messages() {
-            let advice = "omit --duplication, --old-copies and `repeat` steps";
+            let advice = "omit --duplication, --old-copies, and `repeat` and `replay` steps";
             conflicts.push(format!("--delivery ordered repeats no message; {advice}"));
         }
         conflicts.extend(self.disk_conflict());

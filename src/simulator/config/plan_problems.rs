@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use gossip_gloomers_checker::json;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::TestConfig;
@@ -104,7 +105,7 @@ impl TestConfig {
     /// the request to `written`, and fails if the pair is there already.
     fn check_request(&self, text: &str, written: &mut HashSet<String>) -> Result<(), String> {
         let descriptor = self.workload.descriptor();
-        let request = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        let request = json::tree(text).map_err(|error| error.to_string())?;
         descriptor.invocation(&request).map_err(|error| error.to_string())?;
         if !descriptor.data.has_unique_values() {
             return Ok(());

@@ -25,7 +25,7 @@ impl RequestId {
         if let Ok(number) = text.parse() {
             return Some(Self::Number(number));
         }
-        let value: serde_json::Value = serde_json::from_str(text).ok()?;
+        let value = json::tree(text).ok()?;
         if value.is_null() { None } else { Some(Self::Other(value.to_string().into())) }
     }
 }

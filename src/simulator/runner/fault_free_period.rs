@@ -232,9 +232,15 @@ impl Test<'_> {
             self.idle_for(CATCH_UP_POLL)?;
         }
 
+        if self.is_catch_up_over() {
+            return Ok(());
+        }
+
+        self.begin_traffic_period();
+        self.generator.begin_fault_free_period(self.operation_interval());
+        self.run_operations_until(end_of_rest + CATCH_UP_ROUNDS * self.round(), Self::is_catch_up_over)?;
         if !self.is_catch_up_over() {
-            self.generator.begin_fault_free_period(self.operation_interval());
-            self.run_operations_until(end_of_rest + CATCH_UP_ROUNDS * self.round(), Self::is_catch_up_over)?;
+            self.keep_traffic_period();
         }
         Ok(())
     }

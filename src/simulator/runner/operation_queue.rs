@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use gossip_gloomers_checker::json;
 use gossip_gloomers_runtime::time::Duration;
 
 use crate::config::TestConfig;
@@ -34,7 +35,7 @@ impl OperationQueue {
         let mut queues: BTreeMap<_, VecDeque<_>> = BTreeMap::new();
         for (position, step) in config.scenario.steps().iter().enumerate() {
             let (threads, invocation) = if let ScenarioAction::Invoke { node, client, request } = &step.action {
-                let request = serde_json::from_str(request).expect("the plan is valid");
+                let request = json::tree(request).expect("the plan is valid");
                 let invocation = config.workload.descriptor().invocation(&request).expect("the plan is valid");
                 (config.threads_of(*node, *client).collect(), invocation)
             } else if let ScenarioAction::Turn { client, seed } = step.action {

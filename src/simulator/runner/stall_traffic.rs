@@ -15,12 +15,19 @@ impl Test<'_> {
         testbed.router.network.period_traffic(self.config.nodes.len(), cut_off, testbed.zero(), testbed.now())
     }
 
-    /// Ends a period without faults, and keeps its traffic if requests still fail. An earlier such period is
-    /// preferred, because the journal is more likely to have its messages.
+    /// Ends a period without faults, and keeps its traffic if requests still fail.
     pub(super) fn end_traffic_period(&mut self) {
         if self.testbed.log.ends_healthy(self.config.workload.descriptor().data) {
             self.stall_traffic = None;
-        } else if self.stall_traffic.is_none() {
+        } else {
+            self.keep_traffic_period();
+        }
+    }
+
+    /// Keeps the traffic of a period that has proved a stall. An earlier such period is preferred, because the journal
+    /// is more likely to have its messages.
+    pub(super) fn keep_traffic_period(&mut self) {
+        if self.stall_traffic.is_none() {
             self.stall_traffic = self.period_traffic(&[]);
         }
     }

@@ -26,11 +26,11 @@ const REAL_TIME_WORK_FACTOR: u64 = 10;
 /// The note that this process has yet to print.
 static PENDING_NOTE: Mutex<Option<StormNote>> = Mutex::new(None);
 
-/// Asks for one line about the first storm in any test of this process.
+/// Asks for one line about the first storm in any of the user's own tests.
 #[derive(Debug)]
 pub struct StormNote {
-    /// The CPU time that the test must have cost.
-    pub min_cost: Duration,
+    /// The time that the test must have taken.
+    pub min_duration: Duration,
     pub print: fn(&str),
 }
 
@@ -98,22 +98,22 @@ impl Test<'_> {
         }
     }
 
-    /// Prints the pending note, if this test is a storm and has cost enough.
+    /// Prints the pending note, if this test is a storm and has taken long enough.
     pub(super) fn note_storm(&self) {
-        if !self.message_load().is_storm() {
+        if !self.message_load().is_storm() || !self.testbed.router.is_users_test() {
             return;
         }
         let mut pending = PENDING_NOTE.lock().unwrap_or_else(PoisonError::into_inner);
-        let due = pending.take_if(|note| self.cpu_cost() >= note.min_cost);
+        let due = pending.take_if(|note| self.time_taken() >= note.min_duration);
         if let Some(note) = due {
             let storm = self.describe_storm().expect("the test is a storm");
             (note.print)(&format!("{storm} (seed {})", self.config.seed));
         }
     }
 
-    /// Estimates the CPU time of the test so far. In virtual time, one process runs at a time, and none waits,
-    /// so the real time is a good estimate unless the machine is overloaded.
-    fn cpu_cost(&self) -> Duration {
+    /// Returns how long the user has waited for a test in virtual time. A test in real time mostly sleeps, so only its
+    /// work counts, which is estimated from the messages.
+    fn time_taken(&self) -> Duration {
         if self.config.virtual_time {
             self.real_start.0.elapsed()
         } else {

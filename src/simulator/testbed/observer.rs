@@ -93,6 +93,10 @@ pub trait Watch {
     fn work_limit(&self) -> Option<u64> {
         None
     }
+    /// Returns whether the user has asked for this very test. The runs of a search print no notes.
+    fn is_users_test(&self) -> bool {
+        false
+    }
     /// Returns whether to call [`Watch::on_message`] for sent messages and for received messages, in that order.
     fn follows_messages(&self) -> (bool, bool) {
         (false, false)

@@ -18,8 +18,8 @@ use gossip_gloomers_simulator::judge::{AddedFindings, Layout, check_with_trials}
 use gossip_gloomers_simulator::runner::activity::Activity;
 use serde::Serialize;
 
+use super::notes::warn;
 use super::options::{CommonArguments, JsonFile, OUTPUT, StoreConfigFile};
-use super::output::warn;
 use super::stored_history::{HistoryError, history, history_file, whole_history};
 use super::stored_run::{self, RunError, folder_of};
 use super::{Output, print_tested};
@@ -331,7 +331,9 @@ fn all_findings(evidence: &Evidence<'_>, history: &History, folder: &Path) -> Fi
     let mut findings = Findings::all(evidence, Some(&*report), AddedFindings::stored(&results));
     // The checks of an interrupted test do not count.
     if evidence.setting.interruption.is_none() {
-        findings.add_failed_checks(evidence, &stored_run::failed_checks(&results));
+        let failures = stored_run::failed_checks(&results);
+        findings.add_failed_checks(evidence, &failures);
+        findings.explain_missed_limits(evidence, &failures);
     }
     findings
 }
@@ -365,7 +367,8 @@ fn recorded_checker_options(evidence: &Evidence<'_>) -> CheckerOptions {
     CheckerOptions {
         consistency_models: setting.models.clone(),
         sent: evidence.scenario_values(),
-        is_partial: setting.settled_at_ns.is_some(),
+        // The run's own check is repeated, for the same findings. The explanations leave out what may only be delayed.
+        is_partial: setting.is_settled(),
         has_one_node: setting.nodes.len() == 1,
         requires_current_reads: setting.requires_current_reads,
         budget: time_limit(CHECK_TIMEOUT),

@@ -2,12 +2,11 @@
 //!
 //! A full disk or a closed pipe must not cost a test its files or its exit status, so the report writer never fails.
 
-use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
 
 use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_checker::terminal::{self, Filter};
+use gossip_gloomers_checker::terminal::Filter;
 
 use crate::report::screen::{Screen, hanging_indent};
 
@@ -59,12 +58,6 @@ pub(super) fn wrap_message(screen: Screen, message: &str) -> String {
         }
     }
     lines.join("\n")
-}
-
-/// Prints prose to stderr, wrapped. A write error is ignored because there is nowhere left to report it.
-pub(super) fn warn(text: impl Display) {
-    let wrapped = stderr_screen().wrap(&text.to_string(), HANGING_INDENT) + "\n";
-    terminal::Stderr::default().write_all(wrapped.as_bytes()).ok();
 }
 
 /// A buffered writer to stdout that falls back to stderr. All output passes through a [`Filter`].

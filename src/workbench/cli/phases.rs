@@ -10,8 +10,8 @@ use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{HostResources, Outcome, Remark, TestConfig, TestError};
 
 use super::Output;
+use super::notes::warn;
 use super::options::TestOptions;
-use super::output::warn;
 use super::progress::TestProgress;
 use crate::report::options::ReportOptions;
 use crate::report::store::RunFolder;

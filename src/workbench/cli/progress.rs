@@ -24,10 +24,10 @@ use gossip_gloomers_simulator::network::Muted;
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{Phase, Resume, TestConfig, TestSnapshot, Watch, phase_name};
 use gossip_gloomers_simulator::scenario::{Scenario, format_duration};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use indicatif::ProgressBar;
 
+use crate::cli::notes::{self, warn};
 use crate::cli::options::TestOptions;
-use crate::cli::output::warn;
 use crate::cli::prompt::Prompt;
 use crate::cli::slow_start::{self, Timing};
 use crate::cli::supervisor::progress_delay;
@@ -36,8 +36,6 @@ use crate::cli::supervisor::progress_delay;
 const BAR_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between progress lines when there is no bar.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
-/// The maximum rate at which the bar is redrawn.
-const DRAWS_PER_SECOND: u8 = 10;
 /// The minimum time over which the rate of operations is computed, which avoids a division by zero.
 const MIN_RATE_PERIOD: Duration = Duration::from_millis(1);
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
@@ -149,7 +147,6 @@ impl<'a> TestProgress<'a> {
     /// Returns a callback that tells the user that the running test has already failed. The callback ignores all
     /// failures after the first, and prints nothing in quiet mode.
     pub fn announcer(&self) -> impl Fn(&Failure) + use<> {
-        let bar = self.bar.clone();
         let prints_node_failures = self.reports_immediately();
         let may_announce = Cell::new(!self.quiet);
         move |failure| {
@@ -160,7 +157,7 @@ impl<'a> TestProgress<'a> {
 
             let is_printed_elsewhere = is_node_failure(failure) && prints_node_failures;
             if !is_printed_elsewhere {
-                above_bar(bar.as_ref(), || warn(format_args!("The test has already failed, and goes on ({failure}).")));
+                warn(format_args!("The test has already failed, and goes on ({failure})."));
             }
         }
     }
@@ -172,7 +169,7 @@ impl<'a> TestProgress<'a> {
         let search_path = std::env::var_os("PATH").unwrap_or_default();
         let total = self.began.elapsed();
         if let Some(note) = slow_start::note(program, &search_path, Timing { start, total }, progress_delay()) {
-            NOTED.call_once(|| self.print(&note));
+            NOTED.call_once(|| warn(&note));
         }
     }
 
@@ -213,7 +210,7 @@ impl<'a> TestProgress<'a> {
                 bar.set_message(self.status(time_ns));
                 bar.set_position(seconds);
             }
-            None => self.print(&format!("{seconds:>4} s  {}", self.status(time_ns))),
+            None => warn(format_args!("{seconds:>4} s  {}", self.status(time_ns))),
         }
     }
 
@@ -224,16 +221,6 @@ impl<'a> TestProgress<'a> {
 
     const fn is_in_real_time(&self) -> bool {
         matches!(self.next_update, NextUpdate::OnFirstOperation | NextUpdate::AtTestTime(_))
-    }
-
-    /// Prints prose, wrapped.
-    fn print(&self, text: &str) {
-        above_bar(self.bar.as_ref(), || warn(text));
-    }
-
-    /// Prints a network message or a line of a node's output without wrapping it.
-    fn print_verbatim(&self, line: &str) {
-        above_bar(self.bar.as_ref(), || terminal::print_stderr_line(line));
     }
 
     /// Replaces the previous phase's `Activity` with one for the current phase. The activity shows the name of the
@@ -275,7 +262,7 @@ impl<'a> TestProgress<'a> {
                 bar.set_message(name);
                 bar.tick();
             }
-            None => self.print(name),
+            None => warn(name),
         }
     }
 
@@ -284,7 +271,7 @@ impl<'a> TestProgress<'a> {
         if let Some(Inspection { first_stop, prompt }) = &self.inspection
             && !prompt.has_stopped()
         {
-            self.print(&format!("the test ended before it reached --until {}", format_duration(*first_stop)));
+            warn(format_args!("the test ended before it reached --until {}", format_duration(*first_stop)));
         }
     }
 
@@ -325,18 +312,13 @@ fn create_bar(options: &TestOptions) -> Option<ProgressBar> {
         return None;
     }
 
-    let target = ProgressDrawTarget::stderr_with_hz(DRAWS_PER_SECOND);
-    let style = ProgressStyle::with_template("{bar:30} {pos:>3}/{len} s  {msg}").expect("a valid template");
-    let bar = ProgressBar::with_draw_target(Some(options.config.time_limit.as_secs()), target);
-    Some(bar.with_finish(ProgressFinish::AndClear).with_style(style))
+    // The message is cut at the terminal's edge, so that the bar takes one row.
+    Some(notes::create_bar(Some(options.config.time_limit.as_secs()), "{bar:20} {pos:>3}/{len} s  {wide_msg}"))
 }
 
-/// Hides the bar, if there is one, while `print` writes to stderr.
-fn above_bar(bar: Option<&ProgressBar>, print: impl FnOnce()) {
-    match bar {
-        Some(bar) => bar.suspend(print),
-        None => print(),
-    }
+/// Prints a network message or a line of a node's output without wrapping it.
+fn print_verbatim(line: &str) {
+    notes::print_lines(&format!("{}\n", one_line(line)));
 }
 
 impl Watch for TestProgress<'_> {
@@ -374,8 +356,8 @@ impl Watch for TestProgress<'_> {
 
     fn on_muted(&mut self, muted: &Muted) {
         if self.reports_immediately() {
-            self.print(&format!("{} is ignored from now on because it printed {}:", muted.node, muted.reason));
-            self.print_verbatim(&format!("    {}", muted.line));
+            warn(format_args!("{} is ignored from now on because it printed {}:", muted.node, muted.reason));
+            print_verbatim(&format!("    {}", muted.line));
         }
     }
 
@@ -387,8 +369,8 @@ impl Watch for TestProgress<'_> {
             return;
         }
         match cause(&output_tail.stderr) {
-            Some(cause) => self.print(&format!("{node} crashed ({status}): {}", one_line(&cause))),
-            None => self.print(&format!("{node} crashed ({status}) without writing to stderr")),
+            Some(cause) => warn(format_args!("{node} crashed ({status}): {}", one_line(&cause))),
+            None => warn(format_args!("{node} crashed ({status}) without writing to stderr")),
         }
         self.crash_kinds.push(kind);
     }
@@ -403,11 +385,15 @@ impl Watch for TestProgress<'_> {
     }
 
     fn on_answer(&mut self, node: &str, answer: &str) {
-        self.print_verbatim(&format!("extra request to {node}: {answer}"));
+        print_verbatim(&format!("extra request to {node}: {answer}"));
     }
 
     fn is_interrupted(&self) -> bool {
         interrupts::is_raised()
+    }
+
+    fn is_users_test(&self) -> bool {
+        true
     }
 
     /// Returns whether sent and received messages are wanted, in that order. The prompt lists both.
@@ -420,7 +406,7 @@ impl Watch for TestProgress<'_> {
         if let Some(Inspection { prompt, .. }) = &mut self.inspection {
             prompt.on_message(line);
         } else {
-            self.print_verbatim(line);
+            print_verbatim(line);
         }
     }
 }

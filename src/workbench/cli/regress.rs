@@ -10,7 +10,7 @@ use clap::Args;
 use gossip_gloomers_checker::check::SearchBudget;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_diagnosis::real_time::default_jobs;
-use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge_within};
+use gossip_gloomers_diagnosis::trials::{JudgedRun, run_users_test};
 use gossip_gloomers_diagnosis::workers::{default_threads, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
@@ -21,11 +21,11 @@ use gossip_gloomers_simulator::regression::{NamedTest, RegressionResult, Regress
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{TestConfig, virtual_time_obstacle};
 
+use super::notes::warn;
 use super::options::{
     CheckTimeout, CommonArguments, ConfigFile, KnownArgument, OptionReader, Rejection, ReportFiles, TableArguments,
     change, node_errors, resolve_real_time, with_default_in_steps,
 };
-use super::output::warn;
 use super::{Output, print_tested, reject};
 use crate::exit_status::BROKEN;
 use crate::report::{cause, store};
@@ -225,9 +225,7 @@ fn run_once(test: &RegressionTest, config: &TestConfig, options: &RegressOptions
     let ends_run = |kind: &FailureKind, failure: &Failure| !is_known(kind, failure);
 
     // Without a limit on its work, a run stays unfinished only if it is interrupted.
-    let max_work = None;
-    let JudgedRun { outcome, judgement } =
-        run_and_judge_within(config, max_work, budget, &ends_run, &interrupts::is_raised).ok()?;
+    let JudgedRun { outcome, judgement } = run_users_test(config, budget, &ends_run, &interrupts::is_raised).ok()?;
 
     let verdict = RunVerdict::of(config, &outcome, &judgement, &test.needs, &options.known);
     let failures = failures_by_kind(&outcome, &judgement);

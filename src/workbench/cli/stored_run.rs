@@ -13,8 +13,8 @@ use gossip_gloomers_simulator::network::Journal;
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde_json::Value as Json;
 
+use super::notes::warn;
 use super::options::{Rejection, TestOptions};
-use super::output::warn;
 use crate::report::stored_test;
 
 /// The reason why a stored run cannot be used.
@@ -101,6 +101,13 @@ pub(super) fn results(folder: &Path) -> Json {
     text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
+/// Returns whether a run's history is only the start of a test. Its `header` and its [`results`] may each be missing,
+/// and only the results record a stop at the prompt, most aborts, and an interruption in an earlier release.
+pub(super) fn is_partial(header: Option<&RunInfo>, results: &Json) -> bool {
+    let has_entry = |key: &str| !results["gloomers"][key].is_null();
+    header.is_some_and(RunInfo::has_ended_early) || has_entry("settled-at") || has_entry("cut-short")
+}
+
 /// Returns the name and the reason of each check that did not pass, according to a run's [`results`].
 pub(super) fn failed_checks(results: &Json) -> Vec<CheckFailure<'_>> {
     let mut failed = failed_sections(results);
@@ -123,7 +130,7 @@ pub(super) fn failed_checks(results: &Json) -> Vec<CheckFailure<'_>> {
 /// Returns the sections of a run's [`results`] that are not valid. The `gloomers` section is skipped, because
 /// [`strict_findings`] lists its failures one by one.
 fn failed_sections(results: &Json) -> Vec<CheckFailure<'_>> {
-    let has_ended_early = !results["gloomers"]["settled-at"].is_null();
+    let has_ended_early = is_partial(None, results);
     let mut failed = Vec::new();
     for (name, result) in results.as_object().into_iter().flatten() {
         let has_failed = result.get("valid").is_some_and(|valid| valid != true);

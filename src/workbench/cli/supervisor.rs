@@ -27,7 +27,7 @@ use gossip_gloomers_simulator::config::options::{BareNumber, duration};
 use gossip_gloomers_simulator::runner::{StormNote, activity};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::output::warn;
+use super::notes::{self, warn};
 use crate::exit_status::INTERRUPTED;
 use crate::report::store::has_nonempty_file;
 
@@ -86,7 +86,7 @@ pub(super) fn progress_delay() -> Duration {
 pub(super) fn start() -> Result<(), InvalidSetting> {
     let grace = GRACE_PERIOD.read()?;
     let delay = PROGRESS_DELAY.read()?;
-    StormNote { min_cost: NOTE_DELAYS * delay, print: |line| print_without_blocking(&one_line(line)) }.enable();
+    StormNote { min_duration: NOTE_DELAYS * delay, print: |line| warn(line) }.enable();
 
     let spawned = spawn_supervisor(grace, delay);
     if spawned.is_ok() {
@@ -110,24 +110,11 @@ fn spawn_supervisor(grace: Duration, progress_delay: Duration) -> io::Result<()>
 fn supervise(grace: Duration, progress_delay: Duration) -> ! {
     // Progress has its own thread, because a write to stderr can block.
     thread::Builder::new().spawn(move || show_progress(progress_delay)).ok();
-    wait_for_signal(NOTE_DELAYS * progress_delay);
+    wait_until(interrupts::is_raised);
     if interrupts::is_caught() {
         wait_for_report(grace);
     }
     exit()
-}
-
-/// Waits for a signal. Meanwhile, prints one note if polling loops have taken `min_polling_time`, even with `--quiet`.
-fn wait_for_signal(min_polling_time: Duration) {
-    let polling_host = || PollingCost::global().costliest_host(min_polling_time).map(str::to_owned);
-    wait_until(|| interrupts::is_raised() || polling_host().is_some());
-    if let Some(host) = polling_host() {
-        let host = one_line(&host);
-        print_without_blocking(&format!(
-            "{host} polls in a loop without sleeping. A short sleep in that loop, such as 10 ms, makes the test fast."
-        ));
-    }
-    wait_until(interrupts::is_raised);
 }
 
 /// Tells the user of an interrupted command where its nodes' logs are, if they have any.
@@ -162,10 +149,21 @@ pub(super) fn unprinted_report() -> MutexGuard<'static, Vec<u8>> {
     UNPRINTED_REPORT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Shows each phase that takes longer than `delay`, until progress is turned off or a signal arrives.
+/// Shows each phase that takes longer than `delay`, until a signal arrives. Polling loops that have taken long get one
+/// note, even with `--quiet`.
 fn show_progress(delay: Duration) {
-    while !IS_QUIET.load(Ordering::Relaxed) && !interrupts::is_raised() {
-        activity::show_if_due(delay, &|line| warn(line));
+    let mut has_noted_polling = false;
+    while !interrupts::is_raised() {
+        if !IS_QUIET.load(Ordering::Relaxed) {
+            activity::show_if_due(delay, &notes::print_prose);
+        }
+        let polling_host = PollingCost::global().costliest_host(NOTE_DELAYS * delay).map(str::to_owned);
+        if !has_noted_polling && let Some(host) = polling_host {
+            warn(format_args!(
+                "{host} polls in a loop without sleeping. A short sleep in that loop, such as 10 ms, makes the test fast."
+            ));
+            has_noted_polling = true;
+        }
         thread::sleep(POLL_INTERVAL);
     }
 }
@@ -225,7 +223,7 @@ fn try_lock_report() -> Option<MutexGuard<'static, Vec<u8>>> {
     UNPRINTED_REPORT.try_lock().ok()
 }
 
-/// Prints a line to stderr, unless its reader has stalled. Another thread may be holding the lock on stderr.
+/// Prints a line to stderr after a signal, unless its reader has stalled. Another thread may be holding the lock on stderr.
 fn print_without_blocking(line: &str) {
     let stderr = io::stderr();
     // On a terminal, the cursor is behind `^C` or a progress bar.

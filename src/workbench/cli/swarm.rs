@@ -25,12 +25,12 @@ use gossip_gloomers_simulator::runner::{HostResources, MAX_NODES, NodeSource, Te
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use progress::SwarmProgress;
 
+use super::notes::warn;
 use super::options::help::{DURATIONS, workload_names, workloads};
 use super::options::{
     ChallengeArgument, CheckTimeout, CommonArguments, ConfigFile, KnownArgument, OptionReader, Rejection, ReportFiles,
     TableArguments, WithChallenge, change, clock_note, node_errors, resolve_real_time, with_default_in_steps,
 };
-use super::output::warn;
 use super::{Output, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED};
 use crate::report::challenges::Challenge;

@@ -14,8 +14,8 @@ use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::judge::Judgement;
 use gossip_gloomers_simulator::runner::NodeSource;
 
+use super::notes::warn;
 use super::options::{self, ChallengeAttempt, TestArguments, TestOptions};
-use super::output::warn;
 use super::{Output, phases, print_tested, reject, supervisor};
 use crate::exit_status::{BROKEN, INTERRUPTED, NONDETERMINISTIC, VALID};
 use crate::report::junit::{self, Suite};

@@ -13,8 +13,8 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::config::options::BareNumber;
 use gossip_gloomers_simulator::runner::activity::Activity;
 
+use super::notes::warn;
 use super::options::{CommonArguments, OptionReader, Rejection, StoreConfigFile};
-use super::output::warn;
 use super::stored_history::{HistoryError, history, history_file, whole_history};
 use super::stored_run::{self, RunError, folder_of};
 use super::{Output, reject};

@@ -24,7 +24,7 @@ pub fn append(file: Option<&Path>, json: impl FnOnce() -> String) -> Option<Stri
 }
 
 /// Like [`append`], but the line takes the place of `draft`, and is stored there.
-pub(super) fn replace(file: Option<&Path>, draft: &mut String, json: impl FnOnce() -> String) -> Option<String> {
+pub fn replace(file: Option<&Path>, draft: &mut String, json: impl FnOnce() -> String) -> Option<String> {
     let make_line = |_size| Filter::default().apply(&json()) + "\n";
     entries::write_requested(file, |path| entries::put(path, draft, make_line))
 }

@@ -39,7 +39,7 @@ pub enum Destinations {
 
 impl Destinations {
     /// Returns `path` if it is among these destinations.
-    fn select(self, path: Option<&Path>) -> Option<&Path> {
+    pub fn select(self, path: Option<&Path>) -> Option<&Path> {
         let kind = if is_rewritable(path?) { Self::Files } else { Self::Streams };
         if kind == self { path } else { None }
     }

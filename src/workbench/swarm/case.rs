@@ -14,7 +14,7 @@ use gossip_gloomers_diagnosis::limits::{Limits, MAX_RUNS};
 use gossip_gloomers_diagnosis::real_time::default_jobs;
 use gossip_gloomers_diagnosis::regression::{self, Regression};
 use gossip_gloomers_diagnosis::shrink::{MAX_GUESSES, Settings, ShrinkStart, Shrunk, finding_of_kind, shrink};
-use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_and_judge_within};
+use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_users_test};
 use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
@@ -277,7 +277,7 @@ fn run_once(
     COMMAND_ON_PANIC.set(replay.command(config));
     let budget = || check_timeout.map_or(SearchBudget::Steps, time_limit);
     let is_new = |kind: &FailureKind, failure: &Failure| !known.contains(kind, &failure.aliases);
-    let run = run_and_judge_within(config, None, budget, &is_new, is_canceled).ok()?;
+    let run = run_users_test(config, budget, &is_new, is_canceled).ok()?;
 
     let verdict_ignoring = |kinds: &KnownKinds| RunVerdict::of(config, &run.outcome, &run.judgement, needs, kinds);
     let verdict = verdict_ignoring(known);

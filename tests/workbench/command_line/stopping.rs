@@ -191,3 +191,19 @@ fn an_invalid_grace_period_is_refused() {
     let folder = folder();
     assert_eq!(Running::start(folder.path(), "-1", "test -w echo --virtual-time").status(), Some(254));
 }
+
+#[test]
+fn checking_a_stopped_run_counts_only_the_anomalies_that_no_later_event_can_undo() {
+    let test = "test --virtual-time --seed 1 --node-count 3 --rate 50 --latency 300 --time-limit 100 --until 3s";
+    let folder = Folder::new();
+    folder.run(&format!("{test} -w broadcast"));
+    let report = folder.run("check store/latest").expect_status(2);
+    assert!(mentions(&report, "the test ended early") && !report.contains("were lost"), "{report}");
+
+    // Another history takes the place of a stopped run's.
+    folder.run(&format!("{test} -w echo"));
+    let wrong_echo = "{:index 0, :time 0, :type :invoke, :process 0, :f :echo, :value \"a\"}\n\
+                      {:index 1, :time 1, :type :ok, :process 0, :f :echo, :value {:echo \"b\"}}\n";
+    std::fs::write(folder.path().join("store/latest/history.edn"), wrong_echo).expect("the folder is writable");
+    folder.run("check store/latest").expect_status(1);
+}

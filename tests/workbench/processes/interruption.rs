@@ -76,6 +76,7 @@ fn assert_cut_short(arguments: &str) {
     assert!(run.file("report.html").expect("read the report").contains("The test ended early"));
     let explained = run.folder.run("explain").expect_status(0);
     assert!(explained.contains("The test was interrupted"), "{explained}");
+    run.folder.run("check store/latest").expect_status(2);
 }
 
 #[test]

@@ -1,6 +1,10 @@
 //! Tests `gloomers challenges` with user-supplied programs.
 
+use std::process::Stdio;
+
+use rustix::process::{Pid, Signal, kill_process};
 use test_support::executables;
+use test_support::patience::poll_until;
 use test_support::run::{Folder, Outcome};
 
 use super::{mentions, program};
@@ -111,4 +115,33 @@ fn a_challenge_that_is_invalid_only_with_preemption_names_its_finding() {
     let Some(Outcome { status, stdout: table, .. }) = first_challenge_with(statement) else { return };
     let (_, finding) = table.split_once("; with --processors 2, ").expect(&table);
     assert!(status == 1 && finding.contains("wrong"), "{table}");
+}
+
+#[test]
+fn after_a_signal_the_files_have_the_finished_grades_and_the_other_runs_as_skipped() {
+    // Without a grace period, the supervisor ends the process in the middle of its run.
+    for (signal, grace) in [(Signal::INT, "100"), (Signal::TERM, "0")] {
+        let Some((folder, source)) = program("node_asyncio.py") else { return };
+        for student in ["ada", "ben", "cyd"] {
+            std::fs::create_dir(folder.join(student)).expect("create the folder");
+        }
+        executables::copy(&source, &folder.join("ada/1.py"));
+        executables::script(&folder.join("ben/1"), "while :; do :; done");
+        executables::copy(&source, &folder.join("cyd/1.py"));
+
+        let options = "--bin-dir ada ben cyd --only 1 --junit all.xml --json-file all.json --markdown-file all.md";
+        let mut command = folder.command();
+        command.arg("challenges").args(options.split(' ')).env("GLOOMERS_GRACE_PERIOD", grace);
+        let gloomers = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
+        let read = |file: &str| std::fs::read_to_string(folder.join(file)).unwrap_or_default();
+        poll_until("the first grade", || read("all.json").contains(r#""result":"met""#).then_some(()));
+        kill_process(Pid::from_child(&gloomers), signal).expect("the command is running");
+        assert_eq!(Outcome::wait_for(gloomers).status, 130);
+
+        let grade = |line: &str| serde_json::from_str::<serde_json::Value>(line).expect("JSON")["result"].take();
+        assert_eq!(read("all.json").lines().map(grade).collect::<Vec<_>>(), ["met", "skipped", "skipped"]);
+        let (junit, markdown) = (read("all.xml"), read("all.md"));
+        assert!(junit.matches("<skipped").count() == 2 && junit.matches("<testcase").count() == 3, "{junit}");
+        assert!(markdown.matches("| ada | met |").count() == 1 && markdown.contains("| cyd | skipped |"), "{markdown}");
+    }
 }

@@ -185,7 +185,7 @@ fn a_follower_fails_only_if_neither_the_heal_nor_further_operations_let_it_catch
     folder.expect(
         &format!("{line} -- stuck"),
         1,
-        &["`applied` did not catch up on n1", "it is 0, but n0 had reached 1"],
+        &["`applied` did not catch up on n1", "it is 0, but n0 had reached 1", "× append index="],
     );
     assert_eq!(folder.results()["facts"]["violations"][0]["rule"], "converge");
 }

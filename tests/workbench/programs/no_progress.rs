@@ -37,15 +37,38 @@ fn a_storm_gets_one_line_in_a_test_and_in_a_swarm_once_it_is_costly() {
 }
 
 #[test]
+fn the_runs_of_a_search_print_no_line_about_a_storm() {
+    if !can_trace_python("storms in a search") {
+        return;
+    }
+    // The user's test has few messages for each operation. The search keeps the messages, and removes the operations.
+    let test = format!(
+        "test --virtual-time --seed 1 -w lin-kv --node-count 3 --concurrency 2n --rate 50 --time-limit 2 --latency 5 \
+         --jitter none --strict --loss 0.3 --reliable-setup --experiments 5 {NODE} -- gap chatty"
+    );
+    let outcome = run(&folder(), &format!("GLOOMERS_PROGRESS_DELAY=0 gloomers {test}"));
+    assert!(outcome.status == 1 && !outcome.stderr.contains("per operation so far"), "{}", outcome.text);
+}
+
+#[test]
+fn a_missed_limit_ends_with_the_path_of_the_slowest_value_and_expects_no_plan() {
+    let test = "test --virtual-time --seed 1 --challenge 3d -- --max-staleness 1700ms";
+    let report = assert_ends(&folder(), test, 1, "ms of median latency");
+    assert!(mentions(&last_screen(&report), "was the last to receive the value, after 2 hops"), "{report}");
+    assert!(report.matches("ms of median latency").count() == 1 && !report.contains("regression test"), "{report}");
+}
+
+#[test]
 fn a_storm_ends_its_challenge_early_and_a_stopped_storm_has_the_same_facts() {
     if !can_trace_python("storms") {
         return;
     }
     let (folder, repeated) = (folder(), r#"{"type":"news","value":0} was sent"#);
     let report = assert_ends(&folder, &format!("{TEST} --challenge 3e {NODE} -- retries"), 1, "ended early");
-    assert!(mentions(&last_screen(&report), repeated), "{report}");
+    let screen = last_screen(&report);
+    assert!(mentions(&screen, repeated) && screen.contains("`news`") && screen.contains("`news_ok`"), "{report}");
     let explained = assert_ends(&folder, "explain", 0, repeated);
-    assert!(!explained.contains("did not pass") && !explained.contains("cost:"), "{explained}");
+    assert!(!explained.contains("did not pass") && !explained.contains("no values were lost"), "{explained}");
 
     assert_ends(&folder, &format!("{TEST} --challenge 3b --until 2s {NODE} -- retries"), 2, repeated);
 }
@@ -55,11 +78,11 @@ fn a_stall_that_began_during_a_fault_shows_the_period_without_faults() {
     if !can_trace_python("stalls") {
         return;
     }
-    let rejections = r#"to n0, last: {"type":"entry_reply", "accepted":false, "have":3}"#;
-    let silence = r#"next input, from n0: {"type":"entry", "index":6}"#;
+    let rejections = "× entry_reply accepted=false have=3";
+    let silence = "next input, from n0: entry index=6";
     // Without `--check-progress`, the period follows the history and the journal.
     for (bug, rules, status, fact) in [
-        ("gap", "--strict --check-progress", 1, rejections),
+        ("gap chatty", "--strict --check-progress", 1, rejections),
         ("halt", "--strict", 1, silence),
         ("gap", "", 0, rejections),
     ] {
@@ -68,12 +91,10 @@ fn a_stall_that_began_during_a_fault_shows_the_period_without_faults() {
         std::fs::write(folder.join("cut.toml"), steps).expect("the folder is writable");
         let test = format!("{TEST} {REGISTERS} --find-leader --rate 50 {rules} --scenario cut.toml {NODE} -- {bug}");
         let screen = last_screen(&assert_ends(&folder, &test, status, fact));
-        assert!(
-            mentions(&screen, fact) && mentions(&screen, "n3 and n4") && !screen.contains("was served"),
-            "{screen}"
-        );
+        assert!(mentions(&screen, fact) && mentions(&screen, "n3,n4") && !screen.contains("was served"), "{screen}");
         assert_ends(&folder, "explain", 0, fact);
-        assert!(folder.stored("report.html").contains("Server messages by type"));
+        let page = folder.stored("report.html");
+        assert!(page.contains("Server messages by type") && !page.contains("The first was:"));
     }
 }
 
@@ -82,7 +103,7 @@ fn a_stalled_majority_shows_what_it_sent_during_the_cut() {
     if can_trace_python("stalls") {
         let test = format!("{TEST} {REGISTERS} --availability majority --find-leader --rate 50 {NODE} -- gap");
         let screen = last_screen(&assert_ends(&folder(), &test, 1, "majority"));
-        assert!(mentions(&screen, "cut off:") && screen.contains(r#"{"type":"entry"#), "{screen}");
+        assert!(mentions(&screen, "cut off:") && screen.contains("× entry"), "{screen}");
     }
 }
 

@@ -1,7 +1,8 @@
 //! Parses a fact from its words or from an event of an SDK. An error is a clause that can follow "but".
 
+use gossip_gloomers_checker::json;
 use gossip_gloomers_checker::quote::{quote, truncate_chars};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::{MARK, Rule};
 use crate::cluster::location::Location;
@@ -136,7 +137,7 @@ pub(super) fn of_event(line: &[u8]) -> Option<Result<Fact, String>> {
     let name_and_rest = members.trim_ascii_start().strip_prefix(b"\"")?;
     let is_meant_as_fact = starts_with_mark(name_and_rest);
 
-    let Ok(mut event) = serde_json::from_slice::<Map<String, Value>>(line) else {
+    let Some(Value::Object(mut event)) = str::from_utf8(line).ok().and_then(|text| json::tree(text).ok()) else {
         return if is_meant_as_fact { Some(Err("the event is not valid JSON".to_owned())) } else { None };
     };
     match event.remove(MARK) {

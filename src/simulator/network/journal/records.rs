@@ -73,13 +73,13 @@ impl MessageRecord {
     pub fn member(&self, name: &str) -> Option<serde_json::Value> {
         let members = json::members(&self.body).ok()?;
         let (_, value) = members.iter().rfind(|(key, _)| key == name)?;
-        serde_json::from_str(value.get()).ok()
+        json::tree(value.get()).ok()
     }
 
     /// Returns the body without its `msg_id`. The result is the same for a message and its retransmissions.
     #[cfg(feature = "command")]
     pub fn content(&self) -> String {
-        match serde_json::from_str(&self.body) {
+        match json::tree(&self.body) {
             Ok(serde_json::Value::Object(mut members)) => {
                 members.remove("msg_id");
                 serde_json::Value::Object(members).to_string()

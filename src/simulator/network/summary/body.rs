@@ -4,6 +4,8 @@ use gossip_gloomers_checker::json;
 use gossip_gloomers_checker::quote::truncate_chars;
 use serde_json::Value as Json;
 
+use crate::network::{FieldOrder, summarize_body};
+
 /// The maximum length of a quoted value other than the text of an error, so that the fields behind it stay visible.
 const MAX_VALUE_CHARS: usize = 40;
 /// The maximum length of a quoted body, which is about two lines of a terminal.
@@ -14,7 +16,7 @@ fn fields(body: &str) -> Option<Vec<(String, Json)>> {
     let mut fields = Vec::new();
     for (name, value) in json::members(body).ok()? {
         if name != "msg_id" && name != "in_reply_to" {
-            fields.push((name.to_string(), serde_json::from_str(value.get()).ok()?));
+            fields.push((name.to_string(), json::tree(value.get()).ok()?));
         }
     }
     fields.sort_by_key(|(name, _)| name != "type");
@@ -30,6 +32,12 @@ pub(super) fn quote(body: &str, separator: &str) -> String {
         parts.push(format!("{}:{}", Json::from(name), truncate_chars(&value.to_string(), max_chars)));
     }
     truncate_chars(&format!("{{{}}}", parts.join(separator)), MAX_BODY_CHARS)
+}
+
+/// Writes a body as its type and its fields. Returns `None` if it is invalid.
+pub(super) fn summary(body: &str) -> Option<String> {
+    let text = summarize_body(&json::tree(body).ok()?, FieldOrder::RefusalsFirst)?;
+    Some(truncate_chars(&text, MAX_BODY_CHARS))
 }
 
 /// Returns the fields that usually tell a refusal from a success, or a heartbeat from data: those that are false,

@@ -61,6 +61,16 @@ pub struct QuotedMessage {
     pub src: String,
     pub dest: String,
     pub body: String,
+    /// The body in the notation of a story. Earlier releases did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
+}
+
+impl QuotedMessage {
+    /// Returns the shortest form of the body that is known.
+    pub fn short_body(&self) -> &str {
+        self.summary.as_ref().unwrap_or(&self.body)
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -261,8 +271,14 @@ impl Quoter<'_> {
 
     fn message(&self, SeenMessage { id, at, link, body, .. }: &SeenMessage) -> QuotedMessage {
         let [src, dest] = [link.from, link.to].map(|server| self.network.name(server).to_string());
-        // The spaces let a terminal wrap the body between its fields.
-        QuotedMessage { id: *id, time_us: self.us(*at), src, dest, body: body::quote(body, ", ") }
+        QuotedMessage {
+            id: *id,
+            time_us: self.us(*at),
+            src,
+            dest,
+            body: body::quote(body, ", "),
+            summary: body::summary(body),
+        }
     }
 
     fn recurring(&self, streams: &[&Stream]) -> RecurringMessages {

@@ -180,3 +180,11 @@ fn a_period_has_bounded_bodies_rows_and_streams() {
     run.deliver(9, "n1", "n0", "{}");
     assert_eq!(run.traffic(&[]), None);
 }
+
+#[test]
+fn the_summary_of_a_message_starts_with_its_type_and_with_any_refusal() {
+    let mut run = Run::new();
+    run.deliver(9, "n0", "n1", r#"{"id":7,"reply":{"code":11,"text":"not the leader"},"ok":false,"type":"result"}"#);
+    let traffic = run.traffic(&[]).expect("the period has a message");
+    assert_eq!(traffic.recurring[0].last.short_body(), r#"result ok=false reply={text="not the leader" code=11} id=7"#);
+}

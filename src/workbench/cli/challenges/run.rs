@@ -14,8 +14,8 @@ use gossip_gloomers_simulator::judge::{Judgement, judge};
 use gossip_gloomers_simulator::runner::{HostResources, Outcome, Remark, TestConfig, TestError, Unwatched, execute};
 
 use super::programs::{Program, Programs};
+use crate::cli::notes::{self, warn};
 use crate::cli::options::{Rejection, TestOptions};
-use crate::cli::output::warn;
 use crate::cli::test::completion::complete;
 use crate::cli::{Output, phases, supervisor};
 use crate::exit_status::{BROKEN, INTERRUPTED, INVALID, VALID};
@@ -58,6 +58,8 @@ pub(super) struct ChallengeRun {
     /// The command that reproduces the run and its verdict.
     pub(super) replay: String,
     pub(super) result: Result<ChallengeResult, NotRun>,
+    /// The notes for stderr. They may depend on the machine, so they are in no file.
+    pub(super) held_notes: Vec<String>,
     /// The output that `gloomers test` would have printed.
     report_text: String,
     /// Whether a node had several threads in virtual time, and whether they were preempted.
@@ -68,6 +70,7 @@ pub(super) struct ChallengeRun {
 #[derive(Clone)]
 pub(super) enum NotRun {
     NoProgram,
+    /// The command ended before the run had finished.
     Interrupted,
     Failed(String),
 }
@@ -77,7 +80,8 @@ impl NotRun {
     const fn grade(&self) -> Grade {
         match self {
             Self::NoProgram => Grade::NoProgram,
-            Self::Interrupted | Self::Failed(_) => Grade::NotRun,
+            Self::Interrupted => Grade::Skipped,
+            Self::Failed(_) => Grade::NotRun,
         }
     }
 }
@@ -95,6 +99,10 @@ impl ChallengeRun {
 
     pub(super) fn is_met(&self) -> bool {
         self.result.as_ref().is_ok_and(|result| self.challenge.is_met(result))
+    }
+
+    pub(super) const fn is_skipped(&self) -> bool {
+        matches!(self.result, Err(NotRun::Interrupted))
     }
 
     /// Returns the result, or the grade that a table shows in its place.
@@ -152,45 +160,58 @@ impl ChallengeRun {
 }
 
 impl ChallengeRunner {
-    /// Runs a challenge against the matching program, or against the built-in node if `programs` is `None`. A program
-    /// with several threads that meets the challenge is tested again with preemption, and misses the challenge if it
-    /// fails there.
+    /// Returns the run that stands for a challenge until it has finished, or for good if it has no program.
+    pub(super) fn skipped(&self, challenge: &Challenge, programs: Option<&Programs>) -> ChallengeRun {
+        let (challenge, program) = challenge_and_program(challenge, programs);
+        let lacks_program = programs.is_some() && program.is_none();
+        let reason = if lacks_program { NotRun::NoProgram } else { NotRun::Interrupted };
+        self.not_started(challenge, self.test_arguments(&challenge, program, 1), reason)
+    }
+
+    /// Runs a challenge against the matching program, which must exist, or against the built-in node if `programs` is
+    /// `None`. Notes are held back in the result.
     pub(super) fn run(
         &self,
         challenge: &Challenge,
         programs: Option<&Programs>,
         output: &Output<'_>,
     ) -> io::Result<ChallengeRun> {
-        let plain = self.run_test(challenge, programs, 1, output)?;
+        let (challenge, program) = challenge_and_program(challenge, programs);
+        assert_eq!(program.is_some(), programs.is_some(), "a challenge without a program is not run");
+        let (run, held_notes) =
+            notes::hold_during(|| self.run_with_and_without_preemption(&challenge, program, output));
+        Ok(ChallengeRun { held_notes, ..run? })
+    }
+
+    /// A program with several threads that meets the challenge is tested again with preemption, and misses the
+    /// challenge if it fails there.
+    fn run_with_and_without_preemption(
+        &self,
+        challenge: &Challenge,
+        program: Option<&Program>,
+        output: &Output<'_>,
+    ) -> io::Result<ChallengeRun> {
+        let plain = self.run_test(challenge, program, 1, output)?;
         let processors = self.processors.unwrap_or(DEFAULT_PROCESSORS);
         let can_preempt = plain.threads != Threads::Single && processors > 1;
         if !can_preempt || !plain.is_met() {
             return Ok(plain);
         }
 
-        let preempted = self.run_test(challenge, programs, processors, output)?;
+        let preempted = self.run_test(challenge, program, processors, output)?;
         warn_if_never_preempted(&preempted);
         Ok(combine_runs(plain, preempted, processors))
     }
 
     /// Runs one test of a challenge on the given number of simulated `processors`.
-    ///
-    /// If `programs` is `None`, the built-in nodes are tested against our own, stricter requirements. A user's program
-    /// has to meet only the published ones.
     fn run_test(
         &self,
-        challenge: &Challenge,
-        programs: Option<&Programs>,
+        &challenge: &Challenge,
+        program: Option<&Program>,
         processors: u32,
         output: &Output<'_>,
     ) -> io::Result<ChallengeRun> {
-        let is_built_in = programs.is_none();
-        let challenge = if is_built_in { *challenge } else { challenge.published() };
-        let program = programs.and_then(|programs| programs.for_challenge(&challenge));
         let words = self.test_arguments(&challenge, program, processors);
-        if !is_built_in && program.is_none() {
-            return Ok(self.not_started(challenge, words, NotRun::NoProgram));
-        }
         let options = match self.test_options(&challenge, program, &words) {
             Ok(options) => options,
             Err(rejection) => return Ok(self.not_started(challenge, words, NotRun::Failed(rejection.to_string()))),
@@ -198,7 +219,8 @@ impl ChallengeRunner {
 
         let replay = self.replay_command(options.config.command(None));
         let ChallengeTest { result, report_text, threads } = self.execute_test(&challenge, program, options, output)?;
-        Ok(ChallengeRun { challenge, command: shell_line(&words), replay, result, report_text, threads })
+        let command = shell_line(&words);
+        Ok(ChallengeRun { challenge, command, replay, result, held_notes: Vec::new(), report_text, threads })
     }
 
     /// Executes a test. Only a test whose nodes are separate processes writes a run folder and has a report.
@@ -224,6 +246,7 @@ impl ChallengeRunner {
             command: shell_line(&words),
             replay: self.replay_command(TestCommand::new(words)),
             result: Err(reason),
+            held_notes: Vec::new(),
             report_text: String::new(),
             threads: Threads::Single,
         }
@@ -292,11 +315,22 @@ impl ChallengeRunner {
     }
 }
 
+/// Returns a challenge with the limits that apply, and its program. If `programs` is `None`, the built-in nodes are
+/// tested against our own, stricter requirements. A user's program has to meet only the published ones.
+fn challenge_and_program<'a>(
+    challenge: &Challenge,
+    programs: Option<&'a Programs>,
+) -> (Challenge, Option<&'a Program>) {
+    let Some(programs) = programs else { return (*challenge, None) };
+    let published = challenge.published();
+    (published, programs.for_challenge(&published))
+}
+
 /// Warns if the test with preemption passed without preempting any thread.
 fn warn_if_never_preempted(run: &ChallengeRun) {
     let has_passed = matches!(run.result, Ok(ChallengeResult { grade: Grade::Met, .. }));
     if has_passed && run.threads == Threads::NotPreempted {
-        warn(format_args!("Challenge {}: {}.", run.challenge.name, Remark::NoPreemptionPoint));
+        warn(format_args!("{}.", Remark::NoPreemptionPoint));
     }
 }
 
@@ -395,7 +429,7 @@ fn run_as_test(
     }
 }
 
-/// Stores, judges and reports the `outcome` of a challenge. Warnings go to stderr.
+/// Stores, judges and reports the `outcome` of a challenge.
 fn finish_test(
     challenge: &Challenge,
     options: &TestOptions,
@@ -409,7 +443,7 @@ fn finish_test(
 
     // While this guard lives, Ctrl-C leaves time to save the verdict.
     let _signal_guard = supervisor::protect_results(interrupts);
-    warn_about_computing(challenge, &test, &judgement);
+    warn_about_computing(&test, &judgement);
     let reported = report_test(challenge, options, &test, judgement, &mut store)?;
 
     // `create_store` has already warned about the errors from creating the folder.
@@ -438,11 +472,11 @@ fn report_test(
 }
 
 /// Warns if the nodes computed for so long that the latencies are in doubt.
-fn warn_about_computing(challenge: &Challenge, test: &FinishedTest<'_>, judgement: &Judgement) {
+fn warn_about_computing(test: &FinishedTest<'_>, judgement: &Judgement) {
     // Latency limits do not count in the test with preemption.
     let is_preempted = test.config.processors != 1;
     if !is_preempted && let Some(warning) = computing::warning(test.config, &test.outcome, judgement, "add --real") {
-        warn(format_args!("Challenge {}: {warning}", challenge.name));
+        warn(warning);
     }
 }
 

@@ -11,7 +11,7 @@ use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use super::recorded::{RecordedRun, read_edn};
-use crate::cli::output::warn;
+use crate::cli::notes::warn;
 use crate::cli::stored_history::{HISTORY_FILES, history_file};
 use crate::cli::stored_run::{self, RunError, folder_of};
 

@@ -17,7 +17,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::error::Rejection;
 use super::table::is_list;
-use crate::cli::output::warn;
+use crate::cli::notes::warn;
 
 /// The name of the option.
 const CONFIG: &str = "config";

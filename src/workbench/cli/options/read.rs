@@ -16,7 +16,7 @@ use super::challenge::{self, WithChallenge};
 use super::error::Rejection;
 use super::reader::OptionReader;
 use super::{ChallengeAttempt, TestOptions};
-use crate::cli::output::warn;
+use crate::cli::notes::warn;
 use crate::report::challenges::Challenge;
 use crate::report::options::ReportOptions;
 

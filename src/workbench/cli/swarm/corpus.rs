@@ -14,7 +14,7 @@ use gossip_gloomers_simulator::regression::{RegressionTest, read_all};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
-use crate::cli::output::warn;
+use crate::cli::notes::warn;
 use crate::swarm::{Swarm, SwarmReport};
 
 /// Adds the tests of the swarm's workload to the swarm. A path that does not exist is an empty corpus.

@@ -5,8 +5,8 @@ use std::time::Duration;
 use std::{fs, io};
 
 use crate::cli::Output;
+use crate::cli::notes::warn;
 use crate::cli::options::ReportFiles;
-use crate::cli::output::warn;
 use crate::cli::supervisor::unprinted_report;
 use crate::exit_status::{BROKEN, status_of};
 use crate::report::screen::Screen;

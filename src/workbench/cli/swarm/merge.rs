@@ -9,8 +9,8 @@ use gossip_gloomers_checker::format;
 use gossip_gloomers_checker::text_file;
 
 use super::{export, with_json_alias};
+use crate::cli::notes::warn;
 use crate::cli::options::{OUTPUT, Rejection, ReportFiles, change};
-use crate::cli::output::warn;
 use crate::cli::{Output, reject, supervisor};
 use crate::swarm::{MergeError, SwarmReport};
 

@@ -5,18 +5,18 @@
 #![expect(clippy::disallowed_methods, reason = "progress is shown in real time; the tests read no clock")]
 
 use std::collections::BTreeSet;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Instant;
 
-use gossip_gloomers_checker::terminal;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 
 use super::slow::SlowSeeds;
+use crate::cli::notes;
 use crate::cli::supervisor::{progress_delay, unprinted_report};
 use crate::swarm::{FailedCase, Swarm, SwarmEvent};
 
@@ -128,7 +128,7 @@ impl SwarmProgress {
                 bar.set_message(self.status());
                 bar.inc(1);
             }
-            ProgressMode::Lines => print(&announcement),
+            ProgressMode::Lines => notes::print_lines(&announcement),
             ProgressMode::Hidden => {}
         }
     }
@@ -165,16 +165,13 @@ impl SwarmProgress {
     /// Prints the next note on a slow test, if one is due, even with `--quiet`.
     fn note_slow_test(&self, now: Duration) {
         let Some(note) = self.counts().slow.take_note(now) else { return };
-        match &self.display {
-            ProgressMode::Bar(bar) => bar.suspend(|| print(&note)),
-            ProgressMode::Lines | ProgressMode::Hidden => print(&note),
-        }
+        notes::print_lines(&note);
     }
 
     fn show_status(&self, now: Duration) {
         match &self.display {
             ProgressMode::Bar(bar) => bar.set_message(self.status()),
-            ProgressMode::Lines => print(&format!("{:>4} s  {}\n", now.as_secs(), self.status())),
+            ProgressMode::Lines => notes::print_lines(&format!("{:>4} s  {}\n", now.as_secs(), self.status())),
             ProgressMode::Hidden => {}
         }
     }
@@ -195,18 +192,8 @@ impl SwarmProgress {
     }
 }
 
-/// Prints `text` with a single write, so that output from other threads cannot interleave with it.
-fn print(text: &str) {
-    terminal::Stderr::default().write_all(text.as_bytes()).ok();
-}
-
 /// Creates the progress bar. If the number of `seeds` is unknown, only the status and the elapsed time are shown.
 fn create_bar(seeds: Option<u64>) -> ProgressBar {
-    let bar = ProgressBar::with_draw_target(seeds, ProgressDrawTarget::stderr());
     let template = if seeds.is_some() { "{bar:30} {msg}, {eta} left" } else { "{msg}, {elapsed}" };
-    // Both templates are valid, so the style is always set.
-    if let Ok(style) = ProgressStyle::with_template(template) {
-        bar.set_style(style);
-    }
-    bar
+    notes::create_bar(seeds, template)
 }

@@ -6,7 +6,7 @@
 use gossip_gloomers_diagnosis::diagnose::{Diagnosis, FinishedTest, ReplayPolicy, diagnose};
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_simulator::cluster::processes::interrupts;
-use gossip_gloomers_simulator::judge::Judgement;
+use gossip_gloomers_simulator::judge::{Check, Judgement};
 
 use super::experiments::find_cause;
 use crate::cli::options::TestOptions;
@@ -60,7 +60,9 @@ fn record_cause_and_report<'a>(
     store: &mut RunFolder,
 ) -> RunReport<'a> {
     let was_searched = test.config.virtual_time && options.experiments > 0 && !interrupts::is_raised();
-    let has_search_failed = was_searched && cause.is_none() && judgement.failure().is_some();
+    // A limit holds for a whole test, so nobody expects a smaller plan for it.
+    let expects_plan = judgement.failure().is_some_and(|it| it.kinds.iter().any(|kind| !kind.is_of(&[Check::Limits])));
+    let has_search_failed = was_searched && cause.is_none() && expects_plan;
 
     let stored = match cause {
         Some(cause) => StoredDiagnosis::with_cause(test, judgement.verdict(), diagnosis, cause, store),

@@ -3,7 +3,6 @@
 use std::io::{self, IsTerminal as _};
 use std::sync::Once;
 
-use gossip_gloomers_checker::terminal;
 use gossip_gloomers_diagnosis::diagnose::{FinishedTest, ReplayPolicy, diagnose};
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::limits::Limits;
@@ -15,13 +14,14 @@ use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::judge::{Judgement, execute_until};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{HostResources, Outcome, TestConfig, TestError, Watch};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 
+use crate::cli::notes::{self, warn};
 use crate::cli::options::TestOptions;
-use crate::cli::output::{stderr_screen, warn};
+use crate::cli::output::stderr_screen;
 use crate::cli::phases;
 use crate::report::options::ReportOptions;
-use crate::report::print::print_lines;
+use crate::report::print::wrap_lines;
 use crate::report::run_report::{FoundCause, MinimalDiagnosis, RunReport, StoredDiagnosis};
 use crate::report::store::{MINIMAL_TEST, RunFolder};
 
@@ -150,7 +150,7 @@ fn search(
     // The tracer relies on every thread blocking SIGCHLD.
     block_sigchld();
     let bar = create_bar(options);
-    let _activity = Activity::begin("searching for the cause").shown_by(status_printer(bar.clone(), findings));
+    let _activity = Activity::begin("searching for the cause").shown_by(status_printer(!bar.is_hidden(), findings));
 
     let settings = Settings {
         limits,
@@ -169,16 +169,12 @@ fn search(
 /// Returns the callback that receives the status lines of a long search. It prints them only if `bar` is hidden.
 ///
 /// Its first call also prints a preview of the first finding, which the user can read while the search goes on.
-fn status_printer(bar: ProgressBar, findings: &Findings) -> impl Fn(&str) + Send + use<> {
+fn status_printer(has_bar: bool, findings: &Findings) -> impl Fn(&str) + Send + use<> {
     let preview = findings.first().map(|it| it.lines(MAX_PREVIEW_LINES)).unwrap_or_default();
-    let print_preview = move || {
-        print_lines(&mut terminal::Stderr::default(), stderr_screen(), &preview).ok();
-    };
-
     let preview_shown = Once::new();
     move |line| {
-        preview_shown.call_once(|| bar.suspend(&print_preview));
-        if bar.is_hidden() {
+        preview_shown.call_once(|| notes::print_lines(&wrap_lines(stderr_screen(), &preview)));
+        if !has_bar {
             warn(line);
         }
     }
@@ -186,10 +182,10 @@ fn status_printer(bar: ProgressBar, findings: &Findings) -> impl Fn(&str) + Send
 
 /// Creates the progress bar, which is hidden unless stderr is a terminal.
 fn create_bar(options: &TestOptions) -> ProgressBar {
-    let is_shown = !options.quiet && io::stderr().is_terminal();
-    let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
-    let style = ProgressStyle::with_template("{bar:30} {percent:>3}% searching for the cause (Ctrl-C to skip)");
-    let bar = ProgressBar::with_draw_target(Some(BAR_LENGTH), target).with_style(style.expect("a valid template"));
+    if options.quiet || !io::stderr().is_terminal() {
+        return ProgressBar::hidden();
+    }
+    let bar = notes::create_bar(Some(BAR_LENGTH), "{bar:30} {percent:>3}% searching for the cause (Ctrl-C to skip)");
     bar.tick();
     bar
 }

@@ -8,7 +8,7 @@ use gossip_gloomers_checker::text_file::MAX_BYTES;
 use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 
-use crate::cli::output::warn;
+use crate::cli::notes::warn;
 
 const MIB: u64 = 1 << 20;
 

@@ -24,7 +24,7 @@ enum Cells {
     Markdown,
 }
 
-/// Formats the table one cell at a time, because each cell requires running a test.
+/// Formats the parts of the table.
 #[derive(Debug)]
 pub struct ClassTable {
     cells: Cells,
@@ -102,9 +102,9 @@ impl ClassTable {
         self.padded(if self.cells == Cells::Marks { grade.mark() } else { grade.word() }, challenge.name)
     }
 
-    /// Formats the last cell of a row, which counts the challenges that were met.
-    pub fn end(&self, met: usize) -> String {
-        self.last_cell(&format!("{met} of {}", self.challenges.len()))
+    /// Formats the last cell of a row, which counts the challenges that were `met` among the `graded` ones.
+    pub fn end(&self, met: usize, graded: usize) -> String {
+        self.last_cell(&format!("{met} of {graded}"))
     }
 
     fn last_cell(&self, text: &str) -> String {
@@ -174,7 +174,7 @@ mod tests {
             for (challenge, result) in challenges.iter().zip(&results) {
                 text += &table.cell(challenge, result.as_ref().map_err(|why| *why));
             }
-            text += &table.end(1);
+            text += &table.end(1, 3);
         }
         text
     }
@@ -201,9 +201,9 @@ benjamin  invalid  unknown  not run  1 of 3
         let all: Vec<_> = ALL.iter().collect();
         let table = ClassTable::new(TableFormat::Text, ["ada"].into_iter(), &all);
         let cells: String = ALL.iter().map(|challenge| table.cell(challenge, Err(Grade::NoProgram))).collect();
-        let text = table.header() + &table.name("ada") + &cells + &table.end(0);
+        let text = table.header() + &table.name("ada") + &cells + &table.end(0, 19);
         let expected = "\
-+ met, o missed, x invalid, ? unknown, - no program, ! not run
++ met, o missed, x invalid, ? unknown, - no program, ! not run, . skipped
 
 programs 1 2 3a 3b 3c 3d 3e 4 4    5a 5b 5c 5c  5c  6a 6b 6b  6c 6c   met
                               both          cut far       cut    far

@@ -104,11 +104,13 @@ pub enum Grade {
     NoProgram,
     /// The program could not be run to completion.
     NotRun,
+    /// The command ended before the run had finished.
+    Skipped,
 }
 
 impl Grade {
-    pub(super) const ALL: [Self; 6] =
-        [Self::Met, Self::Missed, Self::Invalid, Self::Unknown, Self::NoProgram, Self::NotRun];
+    pub(super) const ALL: [Self; 7] =
+        [Self::Met, Self::Missed, Self::Invalid, Self::Unknown, Self::NoProgram, Self::NotRun, Self::Skipped];
 
     /// Grades an attempt. If there was no attempt, returns the grade that `attempt` holds.
     pub fn of(challenge: &Challenge, attempt: Result<&ChallengeResult, Self>) -> Self {
@@ -129,6 +131,7 @@ impl Grade {
             Self::Unknown => "unknown",
             Self::NoProgram => "no program",
             Self::NotRun => "not run",
+            Self::Skipped => "skipped",
         }
     }
 
@@ -141,6 +144,7 @@ impl Grade {
             Self::Unknown => "?",
             Self::NoProgram => "-",
             Self::NotRun => "!",
+            Self::Skipped => ".",
         }
     }
 
@@ -158,7 +162,9 @@ pub(super) fn verdict(challenge: &Challenge, attempt: &ChallengeResult) -> &'sta
         Grade::Met if has_limits => "valid, met",
         Grade::Met => "valid",
         Grade::Missed if attempt.passes_maelstrom => "valid, missed",
-        Grade::Missed | Grade::Invalid | Grade::Unknown | Grade::NoProgram | Grade::NotRun => grade.name(),
+        Grade::Missed | Grade::Invalid | Grade::Unknown | Grade::NoProgram | Grade::NotRun | Grade::Skipped => {
+            grade.name()
+        }
     }
 }
 
