@@ -123,6 +123,7 @@ fn main() -> ExitCode {
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers::simulation::{Simulation, Workload};
     use gossip_gloomers::testing::TestNode;
     use serde_json::json;
 
@@ -154,11 +155,8 @@ mod tests {
         assert!(node.advance(Duration::from_secs(10)).sent().is_empty());
     }
 
-    #[cfg(feature = "simulation")]
     #[test]
     fn a_longer_tick_needs_fewer_messages() {
-        use gossip_gloomers::simulation::{Simulation, Workload};
-
         let [short, long] = ["100", "500"].map(|ms| {
             let simulation = Simulation::of::<Async<Gossip, Tick>>().arguments(["--tick-ms", ms]).rate(100.0);
             let report = simulation.time_limit(Duration::from_secs(5)).run(Workload::Broadcast).expect("valid options");

@@ -76,7 +76,7 @@ fn main() -> ExitCode {
     Set::main()
 }
 
-#[cfg(all(test, feature = "workbench"))]
+#[cfg(test)]
 mod tests {
     use gossip_gloomers::simulation::{Fault, Simulation, Workload};
 

@@ -145,7 +145,7 @@ fn main() -> ExitCode {
     gossip_gloomers::event_loop::main::<Replica<Locks>>()
 }
 
-#[cfg(all(test, feature = "workbench"))]
+#[cfg(test)]
 mod tests {
     use gossip_gloomers::simulation::{Fault, Simulation, Workload};
 

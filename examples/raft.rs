@@ -485,6 +485,7 @@ fn main() -> ExitCode {
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers::simulation::{Fault, Simulation, Workload};
     use gossip_gloomers::testing::TestNode;
 
     use super::*;
@@ -545,11 +546,8 @@ mod tests {
         assert_eq!(sent[0]["body"]["type"], "write_ok");
     }
 
-    #[cfg(feature = "simulation")]
     #[test]
     fn the_registers_are_linearizable_despite_partitions_kills_and_duplicates() {
-        use gossip_gloomers::simulation::{Fault, Simulation, Workload};
-
         let simulation = Simulation::of_durable::<Async<Raft>>().nodes(3).time_limit(Duration::from_secs(20));
         let simulation = simulation.duplication(0.1).faults(&[Fault::Partition, Fault::Kill], Duration::from_secs(3));
         for seed in 0..3 {

@@ -102,7 +102,7 @@ fn main() -> ExitCode {
     gossip_gloomers::event_loop::main::<Replica<Elements>>()
 }
 
-#[cfg(all(test, feature = "workbench"))]
+#[cfg(test)]
 mod tests {
     use std::time::Duration;
 

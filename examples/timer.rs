@@ -55,7 +55,7 @@ fn main() -> ExitCode {
     gossip_gloomers::event_loop::main::<DelayedEcho>()
 }
 
-#[cfg(all(test, feature = "workbench"))]
+#[cfg(test)]
 mod tests {
     use gossip_gloomers::simulation::{OpKind, Simulation, Workload};
 

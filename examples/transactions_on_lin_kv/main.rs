@@ -310,7 +310,7 @@ fn main() -> ExitCode {
     gossip_gloomers::event_loop::main::<Transactions>()
 }
 
-#[cfg(all(test, feature = "workbench"))]
+#[cfg(test)]
 mod tests {
     use std::time::Duration;
 

@@ -211,6 +211,20 @@ fn the_tests_of_every_example_are_run() {
     assert_none(&violations);
 }
 
+/// A user's crate has none of our features, so a copy of the example would silently lose the code that needs one.
+#[test]
+fn no_example_depends_on_a_feature() {
+    let mut violations = Vec::new();
+    for Source { path, text } in sources(&["examples"]) {
+        for (index, line) in text.lines().enumerate() {
+            if line.replace(' ', "").contains("feature=\"") {
+                violations.push(format!("{path}:{}: remove the condition on a feature", index + 1));
+            }
+        }
+    }
+    assert_none(&violations);
+}
+
 #[test]
 fn every_part_of_the_thorough_checks_is_a_nightly_job() {
     let [script, workflow] = [".ci/thorough", ".github/workflows/nightly.yml"].map(read_file);
