@@ -13,7 +13,7 @@ use test_support::{binary, built};
 const SEEDS: [u32; 3] = [1, 2, 3];
 
 /// The options of every test with a random fault.
-const RANDOM_TEST: &str = "--node-count 3 --time-limit 8 --nemesis-interval 2 --reliable-setup";
+const RANDOM_TEST: &str = "--time-limit 8 --nemesis-interval 2 --reliable-setup";
 
 /// The faults that every example survives.
 const COMMON_FAULTS: [&str; 9] = [
@@ -44,7 +44,7 @@ const LIN_KV: &str = "lin-kv --concurrency 2n --rate 50";
 /// A program in `examples`.
 struct Example {
     name: &'static str,
-    /// The options that select the workload.
+    /// The options that select the workload. They may override the default of three nodes.
     workload: &'static str,
     /// The faults that the example survives in addition to the [`COMMON_FAULTS`].
     further_faults: &'static [&'static str],
@@ -53,7 +53,7 @@ struct Example {
     request_before_pause: Option<&'static str>,
 }
 
-const EXAMPLES: [Example; 13] = [
+const EXAMPLES: [Example; 14] = [
     Example { name: "first_node", workload: "echo", further_faults: &[DUPLICATION, KILL], request_before_pause: None },
     // This node's timer lasts only 50 ms.
     Example { name: "timer", workload: "echo", further_faults: &[DUPLICATION, KILL], request_before_pause: None },
@@ -118,6 +118,12 @@ const EXAMPLES: [Example; 13] = [
         request_before_pause: Some(r#"{"type":"read"}"#),
     },
     Example {
+        name: "single_node_broadcast",
+        workload: "broadcast --node-count 1",
+        further_faults: &[DUPLICATION],
+        request_before_pause: None,
+    },
+    Example {
         name: "transactions_on_lin_kv",
         workload: "txn-list-append",
         further_faults: &[DUPLICATION, KILL],
@@ -127,7 +133,8 @@ const EXAMPLES: [Example; 13] = [
 
 /// Runs a strict test of an example in `folder`. Returns its command and output if it does not pass.
 fn failure(example: &Example, options: &str, folder: &Folder) -> Option<String> {
-    let line = format!("test --virtual-time --strict --quiet --experiments 0 -w {} {options}", example.workload);
+    let workload = example.workload;
+    let line = format!("test --virtual-time --strict --quiet --experiments 0 --node-count 3 -w {workload} {options}");
     let mut command = folder.command();
     command.args(line.split(' ')).arg("--bin").arg(built::example(example.name));
     let Outcome { status, text, .. } = Outcome::of(&mut command);
@@ -177,7 +184,7 @@ fn every_example_with_a_timer_or_a_recent_call_sends_no_late_reply_after_a_pause
         for start in [1, 3] {
             let folder = Folder::new();
             fs::write(folder.path().join("pause.toml"), plan_with_pause(request, start)).expect("write the plan");
-            failures.extend(failure(example, "--node-count 3 --scenario pause.toml --seed 1", &folder));
+            failures.extend(failure(example, "--scenario pause.toml --seed 1", &folder));
 
             // The clients of some workloads outlive their timeout, so a late reply alone would not fail their test.
             if !folder.stored("node-logs/n0.log").contains("withheld") {
