@@ -177,10 +177,10 @@ fn assert_deterministic(name: &str) {
 #[test]
 fn the_getting_started_nodes_are_valid() {
     let book = include_str!("../../docs/getting-started.md");
-    for name in ["echo.py", "echo.go", "echo.ts", "Echo.java", "echo.rs"] {
+    for name in ["echo.py", "echo.go", "echo.js", "echo.ts", "Echo.java", "echo.rs"] {
         let source = format!("../../examples/first_node/{name}");
         let text = std::fs::read_to_string(Path::new(SOURCES).join(&source)).expect("read the example");
-        if ["echo.py", "echo.go"].contains(&name) {
+        if ["echo.py", "echo.go", "echo.js"].contains(&name) {
             assert!(book.contains(&format!("\n{text}```\n")), "docs/getting-started.md must show {name}");
         }
         let Some((_folder, program)) = program(&source) else { continue };
