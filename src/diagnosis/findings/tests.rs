@@ -1,7 +1,9 @@
 //! Tests of the order and the grouping of findings.
 
+use std::path::Path;
+
 use super::*;
-use crate::explain::ExplanationStep;
+use crate::explain::{ExplanationStep, Hint, ReportLine};
 
 fn explanation(topic: Topic, title: &str) -> Explanation {
     Explanation::new(topic, title.to_owned(), vec![ExplanationStep::remark(title).at(0)])
