@@ -1,4 +1,4 @@
-//! Writes the body of a message as its type and its fields, such as `snapshot index=26`. That takes less room than JSON.
+//! Writes the body of a message as its type and its fields, such as `snapshot index=26`, which is shorter than JSON.
 
 use gossip_gloomers_checker::words::counted;
 use serde_json::{Map, Value as Json};

@@ -160,7 +160,8 @@ fn show_progress(delay: Duration) {
         let polling_host = PollingCost::global().costliest_host(NOTE_DELAYS * delay).map(str::to_owned);
         if !has_noted_polling && let Some(host) = polling_host {
             warn(format_args!(
-                "{host} polls in a loop without sleeping. A short sleep in that loop, such as 10 ms, makes the test fast."
+                "{host} polls in a loop without sleeping. A short sleep in that loop, such as 10 ms, makes the test \
+                 fast."
             ));
             has_noted_polling = true;
         }
@@ -223,7 +224,8 @@ fn try_lock_report() -> Option<MutexGuard<'static, Vec<u8>>> {
     UNPRINTED_REPORT.try_lock().ok()
 }
 
-/// Prints a line to stderr after a signal, unless its reader has stalled. Another thread may be holding the lock on stderr.
+/// Prints a line to stderr after a signal, unless its reader has stalled. Another thread may be holding the lock on
+/// stderr.
 fn print_without_blocking(line: &str) {
     let stderr = io::stderr();
     // On a terminal, the cursor is behind `^C` or a progress bar.

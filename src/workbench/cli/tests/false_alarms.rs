@@ -132,9 +132,18 @@ fn a_commit_that_is_listed_late_is_a_warning_unless_the_node_is_alone_or_the_tes
 fn a_node_that_catches_up_during_the_recovery_meets_its_challenge_even_if_it_is_slow_or_refuses_to_answer() {
     let slow = Design { batch_interval: Duration::from_secs(8), ..LAGGING_FOLLOWERS };
     for design in [slow, Design { refuses_listings: true, ..slow }] {
-        let judgement = run(design, config("--challenge 5b --rate 300 --time-limit 15 --seed 1"));
-        let findings = judgement.assessment().expect("no node crashes").not_passed_if_strict();
-        assert!(findings.iter().any(|it| it.anomaly_names() == ["forgotten-commit"]), "{design:?}");
-        assert_eq!(judgement.verdict(), Verdict::True, "{design:?}");
+        // Clients seldom list commits, so not every seed shows a late one.
+        let mut late_count = 0;
+        for seed in 1..=50 {
+            let judgement = run(design, config(&format!("--challenge 5b --rate 300 --time-limit 15 --seed {seed}")));
+            assert_eq!(judgement.verdict(), Verdict::True, "seed {seed} of {design:?}");
+
+            let findings = judgement.assessment().expect("no node crashes").not_passed_if_strict();
+            late_count += usize::from(findings.iter().any(|it| it.anomaly_names() == ["forgotten-commit"]));
+            if late_count == 2 {
+                break;
+            }
+        }
+        assert_eq!(late_count, 2, "{design:?}");
     }
 }
