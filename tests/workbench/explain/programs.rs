@@ -223,7 +223,7 @@ fn the_trace_of_each_broken_program_marks_what_its_finding_and_its_plan_refer_to
 }
 
 /// Checks every claim in `SEEDS` runs per workload, divided among that workload's programs. The seeds start at
-/// `FIRST_SEED`, which `.ci/thorough` changes every night:
+/// `FIRST_SEED`, which `.ci/thorough` varies:
 /// `SEEDS=1000 cargo test --workspace --profile thorough --test workbench many_seeds -- --ignored`
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
@@ -264,7 +264,8 @@ fn claims_hold_on_many_seeds() {
     assert!(checked >= runs.len(), "only {checked} claims were checked");
 }
 
-/// Verifies the reported causes. Every tenth test runs one of the buggy programs, and the rest run built-in nodes:
+/// Verifies the reported causes of `SEEDS` failures, from `FIRST_SEED` on. Every tenth test runs one of the buggy
+/// programs, and the rest run built-in nodes:
 /// `SEEDS=1000 cargo test --workspace --profile thorough --test workbench causes_of_all -- --ignored --nocapture`
 #[test]
 #[ignore = "slow: run by .ci/thorough"]
@@ -277,8 +278,9 @@ fn causes_of_all_workloads_and_broken_programs_hold() {
         let BuggyProgram { program, options, .. } = &BROKEN[seed / 10 * 5 % BROKEN.len()];
         format!("test {options} --bin '{}' --virtual-time --quiet --seed {seed}", source(program))
     };
+    let first_seed = env::var("FIRST_SEED").map_or(1, |seed| seed.parse().expect("FIRST_SEED is a number"));
     if is_possible() {
-        verify_causes(1_000, (1..).map(test));
+        verify_causes(100, (first_seed..).map(test));
     }
 }
 

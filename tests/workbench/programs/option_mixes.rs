@@ -234,7 +234,7 @@ fn counts_as_failure(finding: &Value, is_strict: bool) -> bool {
     is_strict || !check.is_strict() || check.is_caveat() || is_certain
 }
 
-/// Follows `count` mixes, every third of them a swarm. The nightly run starts at another seed each time.
+/// Follows `count` mixes, every third of them a swarm. `.ci/thorough` starts at another seed each time.
 fn follow_mixes(count: u64, program: Option<&str>) {
     let first = std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().expect("a number"));
     let mut failures = 0;
