@@ -103,7 +103,7 @@ fn a_stalled_majority_shows_what_it_sent_during_the_cut() {
     if can_trace_python("stalls") {
         let test = format!("{TEST} {REGISTERS} --availability majority --find-leader --rate 50 {NODE} -- gap");
         let screen = last_screen(&assert_ends(&folder(), &test, 1, "majority"));
-        assert!(mentions(&screen, "cut off:") && screen.contains("× entry"), "{screen}");
+        assert!(mentions(&screen, "cut off.") && screen.contains("× entry"), "{screen}");
     }
 }
 

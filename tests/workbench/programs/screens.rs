@@ -112,7 +112,7 @@ fn the_line_about_a_storm_stays_whole_and_leaves_no_bar_behind() {
                    --bin \"$SOURCES/no_progress.py\" -- retries";
     for command in ["test --virtual-time --seed 1", "swarm --seeds 1 --no-shrink --loss 0"] {
         let Some(screen) = screen_after(&Folder::new(), &format!("gloomers {command} {options}")) else { return };
-        assert!(mentions(&screen, "per operation so far;") && mentions(&screen, "times (seed 1)"), "{screen}");
+        assert!(mentions(&screen, "per operation so far;") && mentions(&screen, "(seed 1)"), "{screen}");
         assert!(!screen.contains(['█', '░']), "{screen}");
     }
 }
@@ -122,19 +122,20 @@ fn the_rows_of_a_class_stay_together_and_their_notes_follow_with_the_name_of_the
     if !can_trace_python("notes beside a table") {
         return;
     }
-    // Python's threads cannot be preempted, which gets a note.
     let folder = Folder::new();
     for student in ["ada", "ben"] {
         fs::create_dir(folder.join(student)).expect("create the folder");
-        let node = r#"exec python3 "$SOURCES/spins.py" replies threaded"#;
+        let node = r#"exec python3 "$SOURCES/spins.py" replies"#;
         executables::script(&folder.join(student).join("1"), node);
     }
 
-    let Some(screen) = screen_after(&folder, "gloomers challenges --bin-dir ada ben --only 1") else { return };
+    // Each run gets a note, because its folder cannot be created.
+    let command = "gloomers challenges --bin-dir ada ben --only 1 --store /dev/null/store";
+    let Some(screen) = screen_after(&folder, command) else { return };
     let table = "programs  1        met\nada       met      1 of 1\nben       met      1 of 1\n";
     let notes = screen.strip_prefix(table).unwrap_or_else(|| panic!("{screen}"));
     for student in ["ada", "ben"] {
-        assert!(mentions(notes, &format!("Challenge 1 of {student}: no thread was preempted")), "{screen}");
+        assert!(mentions(notes, &format!("Challenge 1 of {student}: no files were saved")), "{screen}");
     }
     assert!(!screen.contains("so far"), "{screen}");
 }
