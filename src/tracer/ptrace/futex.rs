@@ -72,7 +72,7 @@ impl Tracer {
         if due.is_some_and(|due| due <= self.node_time(self.threads[thread].node)) {
             return Ok(self.back_off(thread, FREE_POLLS, Decision::Return(timed_out)));
         }
-        self.reset_backoff(thread);
+        self.threads[thread].reset_backoff();
         Ok(Decision::Park {
             waiting: Waiting::Futex(waiter),
             due,

@@ -11,7 +11,7 @@ use super::filter::WRITES;
 use super::proc_text::read_proc_text;
 use super::process::{NodeOutput, Parked, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::Call;
-use super::{Tracer, waits};
+use super::{Tracer, readiness};
 use crate::kernel::descriptors::DescriptorKind;
 use gossip_gloomers_runtime::time::Time;
 
@@ -79,7 +79,7 @@ impl Tracer {
         else {
             return false;
         };
-        wanted.iter().any(|(file, _)| self.receives_input(thread, file)) || waits::is_ready(wanted).unwrap_or(true)
+        wanted.iter().any(|(file, _)| self.receives_input(thread, file)) || readiness::is_ready(wanted).unwrap_or(true)
     }
 
     /// Returns whether a file is the node's stdin or a socket, or an epoll that may watch one of them.

@@ -1,5 +1,7 @@
 //! The terms in which the table of system calls describes a call's paths, and what the call does to them.
 
+use std::path::PathBuf;
+
 use super::registers::Call;
 
 /// A path among the arguments of a system call.
@@ -65,6 +67,17 @@ pub(super) enum OpenFlags {
     Pointer(usize),
     /// The flags are those of `creat`.
     Implied,
+}
+
+/// The substitute for a path.
+pub(super) enum Replacement {
+    /// The file does not exist.
+    Missing,
+    Path(PathBuf),
+    /// The file is opened with these contents.
+    Contents(String),
+    /// The file is a symbolic link with this target.
+    Link(PathBuf),
 }
 
 const fn plain(index: usize, link: Link) -> PathArgument {

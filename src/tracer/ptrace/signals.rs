@@ -10,13 +10,13 @@ use rustix::event::PollFlags;
 
 use super::proc_text::read_proc_text;
 use super::process::{
-    Decision, OnTimeout, Parked, PollEvent, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState,
-    Waiting,
+    Decision, OnTimeout, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting,
 };
+use super::readiness::{self, PollEvent};
 use super::registers::{Call, CycleCounter, calls};
 use super::siginfo::{self, Layout, SIGINFO, SIZE, SignalInfo};
 use super::system;
-use super::waits::{self, TimeFormat};
+use super::waits::TimeFormat;
 use super::{Tracer, ignore_no_such_thread};
 use crate::kernel::descriptors::WakeReason;
 use crate::kernel::signals::{Signals, bit};
@@ -312,7 +312,7 @@ fn poll_without_own_sigchld(wanted: &[PollEvent]) -> io::Result<bool> {
     // Tracers on other threads share this process's pending `SIGCHLD`, so only one of them may consume it at a time.
     static SIGCHLD_LOCK: Mutex<()> = Mutex::new(());
     let _guard = SIGCHLD_LOCK.lock();
-    while waits::is_ready(wanted)? {
+    while readiness::is_ready(wanted)? {
         // If the tracer had a `SIGCHLD`, that alone may have made a `signalfd` ready, so poll again.
         let had_sigchld = system::take_signal(libc::SIGCHLD);
         if !had_sigchld {
@@ -385,7 +385,7 @@ impl Tracer {
     pub(super) fn is_ready(&self, thread: ThreadId, wanted: &[PollEvent]) -> io::Result<bool> {
         let Thread { process, node, .. } = self.threads[thread];
         if !self.nodes[node].reads_signals {
-            return waits::is_ready(wanted);
+            return readiness::is_ready(wanted);
         }
         let pending = self.signals(thread).map_or(0, |signals| signals.pending());
         if pending != 0 && pending & readable_signals(&self.processes[process], wanted) != 0 {

@@ -420,7 +420,7 @@ impl Tracer {
             }
         };
 
-        self.reset_backoff(thread);
+        self.threads[thread].reset_backoff();
         let due = timeout.map(|timeout| self.node_time(node) + timeout);
         let on_timeout = OnTimeout::Return(-i64::from(libc::EINPROGRESS));
         Ok(Decision::Park { waiting: Waiting::Connection(connection), due, on_timeout, mask: None })
