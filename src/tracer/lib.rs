@@ -6,7 +6,7 @@
 //! does not interpret the programs' messages; the caller owns their stdin and stdout.
 //! `docs/programs-in-virtual-time.md` in the repository describes what is deterministic and what is not.
 //!
-//! This is the only gossip-gloomers crate with unsafe code, all of which is in the module `ptrace::system`.
+//! This is the only gossip-gloomers crate with unsafe code, all of which is in the module `ptrace::host::system`.
 
 pub mod clock;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]

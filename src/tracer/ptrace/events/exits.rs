@@ -6,9 +6,9 @@ use libc::{c_int, pid_t};
 
 use super::await_status;
 use crate::kernel::descriptors::WakeReason;
-use crate::ptrace::process::{Process, ProcessId, ProcessState, Thread, ThreadId, ThreadState};
-use crate::ptrace::registers::Call;
-use crate::ptrace::system::{self, Until};
+use crate::ptrace::host::registers::Call;
+use crate::ptrace::host::system::{self, Until};
+use crate::ptrace::records::process::{Process, ProcessId, ProcessState, Thread, ThreadId, ThreadState};
 use crate::ptrace::{Tracer, UnreadOutputs, ignore_no_such_thread};
 
 impl Tracer {
@@ -46,7 +46,7 @@ impl Tracer {
     }
 
     /// Waits for all threads of an exiting process to terminate, removes them, and records the end of the process.
-    pub(in crate::ptrace) fn reap_process(&mut self, process: ProcessId) -> io::Result<()> {
+    pub(crate) fn reap_process(&mut self, process: ProcessId) -> io::Result<()> {
         let pid = self.processes[process].pid;
         for thread in std::mem::take(&mut self.processes[process].threads) {
             let tid = self.threads[thread].tid;
@@ -126,7 +126,7 @@ impl Tracer {
     }
 
     /// Marks a process as reaped once no parent can wait for it.
-    pub(in crate::ptrace) fn forget_process(&mut self, process: ProcessId, status: c_int) {
+    pub(crate) fn forget_process(&mut self, process: ProcessId, status: c_int) {
         self.processes[process].state = ProcessState::Reaped(status);
         let node = self.processes[process].node;
         self.nodes[node].processes.retain(|other| *other != process);

@@ -21,7 +21,7 @@ use crate::folders::{self, BorrowedFile, MEMORY, SYSTEM, TMP};
 
 /// The place of a file.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::ptrace) enum Place<'a> {
+pub(crate) enum Place<'a> {
     /// A private path.
     Private(&'a Path),
     /// An absolute path on the host.
@@ -30,14 +30,14 @@ pub(in crate::ptrace) enum Place<'a> {
 
 /// A call that gives a file another name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::ptrace) enum Crossing {
+pub(crate) enum Crossing {
     Link,
     Rename(RenameFlags),
 }
 
 /// A change that a run has made to a file of the host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::ptrace) enum HostChange {
+pub(crate) enum HostChange {
     Created,
     OpenedForWriting,
 }
@@ -177,14 +177,14 @@ fn rename(from: &Path, to: &Path, flags: RenameFlags) -> io::Result<()> {
 
 impl Sandbox {
     /// Records that the run has created a file of the host, or has opened one for writing.
-    pub(in crate::ptrace) fn record_host_change(&mut self, path: &Path, change: HostChange) {
+    pub(crate) fn record_host_change(&mut self, path: &Path, change: HostChange) {
         if let Ok(status) = fs::symlink_metadata(path) {
             self.host_files.changed.entry(identity(&status)).or_insert(change);
         }
     }
 
     /// Returns the host's path of a private file that is a hard link to a file of the host.
-    pub(in crate::ptrace) fn linked_host_path(&self, private: &Path) -> Option<PathBuf> {
+    pub(crate) fn linked_host_path(&self, private: &Path) -> Option<PathBuf> {
         if self.host_files.linked.is_empty() {
             return None;
         }
@@ -193,14 +193,14 @@ impl Sandbox {
     }
 
     /// Records that a linked file is about to lose its last name on the host.
-    pub(in crate::ptrace) fn forget_link(&mut self, path: &Path) {
+    pub(crate) fn forget_link(&mut self, path: &Path) {
         if let Ok(status) = fs::symlink_metadata(path) {
             self.host_files.linked.remove(&identity(&status));
         }
     }
 
     /// Returns whether the tracer has to carry out a call from one place to another, in place of the kernel.
-    pub(in crate::ptrace) fn must_cross(&self, from: Place<'_>, to: Place<'_>) -> bool {
+    pub(crate) fn must_cross(&self, from: Place<'_>, to: Place<'_>) -> bool {
         if !self.is_crossing(from, to) {
             return false;
         }
@@ -231,7 +231,7 @@ impl Sandbox {
     }
 
     /// Returns whether a file of the host is on the file system of `/tmp`, whereas the run's files are not.
-    pub(in crate::ptrace) fn is_stored_apart_from(&self, host: &Path) -> bool {
+    pub(crate) fn is_stored_apart_from(&self, host: &Path) -> bool {
         let host_device = device(host.parent().unwrap_or(host));
         let tmp_device = device(TMP.as_ref());
         let run_device = device(&self.tree);
@@ -243,7 +243,7 @@ impl Sandbox {
     /// # Errors
     ///
     /// Fails with the error that the program's call should have. Nothing has changed in that case.
-    pub(in crate::ptrace) fn cross(&mut self, call: Crossing, from: Place<'_>, to: Place<'_>) -> io::Result<bool> {
+    pub(crate) fn cross(&mut self, call: Crossing, from: Place<'_>, to: Place<'_>) -> io::Result<bool> {
         use Crossing::{Link, Rename};
         use Place::{Host, Private};
 

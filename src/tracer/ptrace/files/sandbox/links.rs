@@ -15,7 +15,7 @@ const MAX_LINKS: usize = 40;
 
 /// Whether a lookup follows a symbolic link at the end of its path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::ptrace) enum FinalLink {
+pub(crate) enum FinalLink {
     Follow,
     Keep,
 }
@@ -23,7 +23,7 @@ pub(in crate::ptrace) enum FinalLink {
 impl Sandbox {
     /// Returns the absolute path without symbolic links at which the process `pid` arrives if it passes `path` to the
     /// kernel in `folder`. The file need not exist.
-    pub(in crate::ptrace) fn resolve(
+    pub(crate) fn resolve(
         &self,
         node: usize,
         pid: pid_t,

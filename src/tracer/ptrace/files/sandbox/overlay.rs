@@ -22,11 +22,11 @@ use rustix::process::{getegid, geteuid};
 use super::crossings::copy_file;
 use super::{Sandbox, exists};
 use crate::folders::{SYSTEM, TMP};
-use crate::ptrace::system::{HOST_TMP, Namespaces};
+use crate::ptrace::host::system::{HOST_TMP, Namespaces};
 
 /// The kind of change that a call makes, in addition to changing the folder that contains its path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::ptrace) enum Need {
+pub(crate) enum Need {
     /// The call only creates or removes the name.
     Name,
     /// The call changes the file's contents or attributes.
@@ -50,7 +50,7 @@ pub(super) fn create_mount_point(tree: &Path) -> io::Result<()> {
 
 impl Sandbox {
     /// Returns whether any path is exposed.
-    pub(in crate::ptrace) fn has_exposed(&self) -> bool {
+    pub(crate) fn has_exposed(&self) -> bool {
         !self.exposed.is_empty()
     }
 
@@ -61,7 +61,7 @@ impl Sandbox {
 
     /// Returns the path to pass to the kernel so that a call that starts in `folder` arrives at the `resolved` path.
     /// Returns `None` if the program's own path is right, because the call neither enters nor leaves the exposed files.
-    pub(in crate::ptrace) fn detour(&self, folder: &Path, resolved: &Path) -> Option<PathBuf> {
+    pub(crate) fn detour(&self, folder: &Path, resolved: &Path) -> Option<PathBuf> {
         let starts_exposed = folder.starts_with(host_tmp());
         let ends_exposed = self.is_exposed(resolved);
         if starts_exposed == ends_exposed {
@@ -78,7 +78,7 @@ impl Sandbox {
     }
 
     /// Returns the path under which programs know an exposed file that the kernel names `real`.
-    pub(in crate::ptrace) fn visible_if_exposed(real: &Path) -> Option<PathBuf> {
+    pub(crate) fn visible_if_exposed(real: &Path) -> Option<PathBuf> {
         Some(Path::new(TMP).join(real.strip_prefix(host_tmp()).ok()?).components().collect())
     }
 
@@ -91,7 +91,7 @@ impl Sandbox {
     /// # Errors
     ///
     /// Fails if a folder cannot be made movable.
-    pub(in crate::ptrace) fn allow_change(&mut self, private: &Path, need: Need) -> io::Result<()> {
+    pub(crate) fn allow_change(&mut self, private: &Path, need: Need) -> io::Result<()> {
         // Only a path that the overlay shares with the host's `/tmp` can be hard to change.
         if !self.is_shared_with_host(private) {
             return Ok(());
