@@ -98,17 +98,22 @@ impl Test<'_> {
         }
     }
 
-    /// Prints the pending note, if this test is a storm and has taken long enough.
+    /// Prints the pending note, if this is a user's own test, is a storm and has taken long enough.
     pub(super) fn note_storm(&self) {
-        if !self.message_load().is_storm() || !self.testbed.router.is_users_test() {
+        if !self.testbed.router.is_users_test() || !self.message_load().is_storm() {
             return;
         }
-        let mut pending = PENDING_NOTE.lock().unwrap_or_else(PoisonError::into_inner);
-        let due = pending.take_if(|note| self.time_taken() >= note.min_duration);
-        if let Some(note) = due {
-            let storm = self.describe_storm().expect("the test is a storm");
-            (note.print)(&format!("{storm} (seed {})", self.config.seed));
+
+        let mut pending_note = PENDING_NOTE.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(note) = pending_note.as_ref() else { return };
+        if self.time_taken() < note.min_duration {
+            return;
         }
+
+        let description = self.describe_storm().expect("the test is a storm");
+        (note.print)(&format!("{description} (seed {})", self.config.seed));
+        // The process prints the note only once.
+        *pending_note = None;
     }
 
     /// Returns how long the user has waited for a test in virtual time. A test in real time mostly sleeps, so only its

@@ -166,6 +166,35 @@ impl PeriodCounter {
             output.next_input = Some(SeenMessage::of(link, message, now));
         }
     }
+
+    fn last_output(&self, server: usize) -> Option<&LastOutput> {
+        self.last_outputs.get(server)?.as_ref()
+    }
+
+    /// Returns the most frequent kinds of message that were still being sent at `time` or later, by the nodes that are
+    /// not `cut_off` and by the services.
+    fn recurring_since(&self, time: Time, cut_off: &[usize], quoter: &Quoter<'_>) -> Vec<RecurringMessages> {
+        let is_active = |stream: &&Stream| stream.last.at >= time && !cut_off.contains(&stream.last.link.from);
+        let active_streams: Vec<_> = self.streams.values().filter(is_active).collect();
+
+        let mut rows: Vec<_> = fold_streams(&active_streams).iter().map(|group| quoter.recurring(group)).collect();
+        rows.sort_by_key(|row| Reverse(row.count));
+        rows.truncate(MAX_ROWS);
+        rows
+    }
+
+    /// Returns the `nodes` whose last message was sent before `time`, grouped by the types of that message and of their
+    /// next input.
+    fn silent_since(&self, time: Time, nodes: &[usize], quoter: &Quoter<'_>) -> Vec<SilentNodes> {
+        let last_outputs = nodes.iter().filter_map(|node| self.last_output(*node));
+        let old_outputs: Vec<_> = last_outputs.filter(|output| output.message.at < time).collect();
+
+        let groups = group_by(&old_outputs, |output| {
+            let input_kind = output.next_input.as_ref().map(|input| &input.kind);
+            (&output.message.kind, input_kind)
+        });
+        groups.iter().map(|group| quoter.silent(group)).collect()
+    }
 }
 
 impl Network {
@@ -180,30 +209,20 @@ impl Network {
     ) -> Option<PeriodTraffic> {
         let period = &self.summary.period;
         let start = period.start?;
-        let middle = start + now.since(start) / 2;
         let quoter = Quoter { network: self, zero };
 
-        let streams: Vec<_> = period
-            .streams
-            .values()
-            .filter(|it| it.last.at >= middle && !cut_off.contains(&it.last.link.from))
-            .collect();
-        let mut recurring: Vec<_> = fold_streams(&streams).iter().map(|group| quoter.recurring(group)).collect();
-        recurring.sort_by_key(|row| Reverse(row.count));
-        recurring.truncate(MAX_ROWS);
+        // A message recurs if it is still sent in the second half of the period. A node without one there is silent.
+        let middle = start + now.since(start) / 2;
+        let recurring = period.recurring_since(middle, cut_off, &quoter);
 
-        // The services follow the nodes, and are silent unless they are asked.
-        let outputs = period.last_outputs.iter().take(node_count).flatten();
-        let old_outputs: Vec<_> =
-            outputs.filter(|it| it.message.at < middle && !cut_off.contains(&it.message.link.from)).collect();
-        let groups = group_by(&old_outputs, |it| (&it.message.kind, it.next_input.as_ref().map(|input| &input.kind)));
-        let silent: Vec<_> = groups.iter().map(|group| quoter.silent(group)).collect();
-
+        // A service is silent unless it is asked, so only the silence of nodes is reported.
+        let nodes: Vec<usize> = (0..node_count).filter(|node| !cut_off.contains(node)).collect();
+        let silent = period.silent_since(middle, &nodes, &quoter);
         if recurring.is_empty() && silent.is_empty() {
             return None;
         }
-        let has_sent = |node: usize| period.last_outputs.get(node).is_some_and(Option::is_some);
-        let never_sent = quoter.names((0..node_count).filter(|node| !has_sent(*node) && !cut_off.contains(node)));
+
+        let never_sent = quoter.names(nodes.into_iter().filter(|node| period.last_output(*node).is_none()));
         Some(PeriodTraffic { from_us: quoter.us(start), to_us: quoter.us(now), recurring, silent, never_sent })
     }
 }

@@ -74,18 +74,26 @@ impl RepeatCounter {
     }
 }
 
-/// Returns whether a message only confirms another one. Such messages look alike, so they would always lead the count.
-fn is_acknowledgment(header: &Header) -> bool {
-    const SUFFIXES: [&str; 8] = ["_ok", "-ok", "Ok", "OK", "_ack", "-ack", "Ack", "_ACK"];
-    const REPLY_SUFFIXES: [&str; 7] = ["reply", "Reply", "response", "Response", "_resp", "Resp", "_res"];
+/// The types of acknowledgments, and the endings of such types, in the spellings of several languages.
+const ACKNOWLEDGMENT_TYPES: [&str; 3] = ["ok", "ack", "ACK"];
+const ACKNOWLEDGMENT_SUFFIXES: [&str; 8] = ["_ok", "-ok", "Ok", "OK", "_ack", "-ack", "Ack", "_ACK"];
 
+/// The endings of the types of other replies, which may carry data.
+const REPLY_SUFFIXES: [&str; 7] = ["reply", "Reply", "response", "Response", "_resp", "Resp", "_res"];
+
+/// Returns whether a message only confirms another one: its type says so, or it is an empty reply that is not an error.
+/// Such messages look alike, so they would always lead the count.
+fn is_acknowledgment(header: &Header) -> bool {
     let kind = header.kind_or_empty();
-    let ends_in = |suffixes: &[&str]| suffixes.iter().any(|suffix| kind.ends_with(suffix));
-    if matches!(kind, "ok" | "ack" | "ACK") || ends_in(&SUFFIXES) {
+    if ACKNOWLEDGMENT_TYPES.contains(&kind) || has_suffix(kind, &ACKNOWLEDGMENT_SUFFIXES) {
         return true;
     }
-    if header.has_payload || kind == "error" {
-        return false;
-    }
-    (header.is_reply() && !header.replies_to_zero()) || ends_in(&REPLY_SUFFIXES)
+
+    let answers_request = header.is_reply() && !header.replies_to_zero();
+    let is_reply = answers_request || has_suffix(kind, &REPLY_SUFFIXES);
+    is_reply && !header.has_payload && kind != "error"
+}
+
+fn has_suffix(kind: &str, suffixes: &[&str]) -> bool {
+    suffixes.iter().any(|suffix| kind.ends_with(suffix))
 }
