@@ -15,6 +15,7 @@
 )]
 
 pub mod network;
+pub mod notes;
 pub mod services;
 
 pub mod cluster;

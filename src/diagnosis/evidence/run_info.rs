@@ -53,6 +53,10 @@ pub struct RunInfo {
     /// The time at which a final failure ended the test early, in nanoseconds since the start of the history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settled_at_ns: Option<u64>,
+    /// Whether Ctrl-C, a stop at the prompt or an abort ended the test before its history was complete. Earlier
+    /// releases recorded that only in the results.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_cut_short: bool,
     /// The part of the test that Ctrl-C ended, if any. Earlier releases did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interruption: Option<Interruption>,
@@ -112,11 +116,10 @@ impl RunInfo {
         self.settled_at_ns.is_some()
     }
 
-    /// Returns whether the history is only the start of a test, because a final failure, a flood or Ctrl-C ended the
-    /// test early. Such a run cannot show that something never happens, because the next timer might have made it
-    /// happen.
+    /// Returns whether the history is only the start of a test, because the test was settled or cut short. Such a run
+    /// cannot show that something never happens, because the next timer might have made it happen.
     pub const fn has_ended_early(&self) -> bool {
-        self.is_settled() || self.is_flooded || self.has_interrupted_history()
+        self.is_settled() || self.is_cut_short || self.is_flooded || self.has_interrupted_history()
     }
 
     /// Returns the guarantees of the clients. A journal records only which kind of client the test had.

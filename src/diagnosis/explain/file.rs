@@ -562,6 +562,7 @@ mod tests {
             models,
             is_total: true,
             requires_current_reads: false,
+            is_cut_short: false,
             interruption: None,
             spinning_host: None,
             excuses_kills: true,

@@ -139,6 +139,7 @@ impl Run {
             concurrency: NODES.len(),
             models: Vec::new(),
             requires_current_reads: false,
+            is_cut_short: false,
             interruption: None,
             spinning_host: None,
             excuses_kills: false,

@@ -91,10 +91,16 @@ impl Topic {
 
     /// Returns whether the run was interrupted, and messages that had yet to arrive could explain the anomaly.
     pub(super) fn may_be_delay_in(self, run: &RunInfo) -> bool {
+        run.has_interrupted_history() && self.may_be_delay()
+    }
+
+    /// Returns whether messages that had yet to arrive could explain the anomaly.
+    #[must_use]
+    pub fn may_be_delay(self) -> bool {
         // Muting, too, only keeps messages from arriving.
         let may_lack_messages =
             |row: AnomalyRow| row.may_follow(Disturbance::Abort) || row.may_follow(Disturbance::Muting);
-        run.has_interrupted_history() && self.anomaly_row().is_some_and(may_lack_messages)
+        self.anomaly_row().is_some_and(may_lack_messages)
     }
 
     /// Returns the rules of the anomaly, if the explanation is about an anomaly of a workload.

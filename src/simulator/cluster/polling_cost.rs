@@ -28,6 +28,10 @@ impl PollingCost {
         COST.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub fn clear(&mut self) {
+        *self = Self::new();
+    }
+
     pub fn add_polling(&mut self, host: &str, time: Duration) {
         *self.polling.entry(host.to_owned()).or_default() += time;
     }

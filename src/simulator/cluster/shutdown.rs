@@ -82,13 +82,9 @@ pub fn remove_marked() {
 /// Puts back the user's files that nodes have moved into the temporary folder of a test, or warns that it cannot.
 pub(super) fn return_borrowed(folder: &Path) {
     if let Err(error) = folders::return_borrowed(folder) {
-        warn(&error.to_string());
+        // A forced exit calls this too, and would never print a note that is being held back.
+        terminal::Stderr::default().write_all(format!("{error}\n").as_bytes()).ok();
     }
-}
-
-/// Prints a line on stderr.
-pub(super) fn warn(line: &str) {
-    terminal::Stderr::default().write_all(format!("{line}\n").as_bytes()).ok();
 }
 
 /// Removes a file or a folder as far as possible, including subfolders whose permissions would prevent that.

@@ -9,6 +9,7 @@ use std::time::Instant;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::{Test, TestConfig};
+use crate::notes;
 
 /// A storm has more server messages per operation than this.
 const STORM_MESSAGES_PER_OPERATION: usize = 50;
@@ -31,7 +32,6 @@ static PENDING_NOTE: Mutex<Option<StormNote>> = Mutex::new(None);
 pub struct StormNote {
     /// The time that the test must have taken.
     pub min_duration: Duration,
-    pub print: fn(&str),
 }
 
 impl StormNote {
@@ -111,8 +111,8 @@ impl Test<'_> {
         }
 
         let description = self.describe_storm().expect("the test is a storm");
-        (note.print)(&format!("{description} (seed {})", self.config.seed));
-        // The process prints the note only once.
+        notes::print(&format!("{description} (seed {})", self.config.seed));
+        // The note is printed only once, unless it is enabled again.
         *pending_note = None;
     }
 

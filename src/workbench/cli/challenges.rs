@@ -161,14 +161,15 @@ fn run_all(
     }
 
     for (index, (submission, challenge)) in plan.attempts().enumerate() {
-        let has_program = runs[index].is_skipped();
-        if has_program && !interrupts::is_raised() {
+        if !runs[index].lacks_program() && !interrupts::is_raised() {
             // A file that cannot be written is reported once, at the end.
             exporter.write(&runs, Destinations::Files);
             if arguments.json {
                 *supervisor::unprinted_report() = (to_json_lines(plan, &runs) + "\n").into_bytes();
             }
 
+            // A note names the submission of its run, so it must not depend on the runs before.
+            supervisor::renew_notes();
             let _activity = begin_activity(plan, challenge, submission);
             let run = runner.run(challenge, submission.programs.as_ref(), output)?;
             // A signal may have reached the nodes or cut the checks short, so it must not decide a grade.

@@ -101,6 +101,7 @@ struct ExplainedRun {
     /// The name of the program under test, which is empty if it is unknown.
     tested: String,
     interruption: Option<Interruption>,
+    is_cut_short: bool,
     findings: Findings,
 }
 
@@ -174,7 +175,7 @@ impl RunSelection {
 
 /// Prints the explanations for a human reader.
 fn print_text(selection: &RunSelection, explained: &ExplainedRun, output: &mut Output<'_>) -> io::Result<()> {
-    let ExplainedRun { tested, interruption, findings } = explained;
+    let ExplainedRun { tested, interruption, is_cut_short, findings } = explained;
     if let Some(unfinished) = &selection.unfinished {
         let run = unfinished.display();
         output.print(format_args!("The latest test, {run}, did not finish. Explaining the previous test:"))?;
@@ -187,6 +188,9 @@ fn print_text(selection: &RunSelection, explained: &ExplainedRun, output: &mut O
             output.print("The test was interrupted, so a value that a node lacks may only be delayed.")?;
         }
         Some(Interruption::AfterHistory) => output.print("The test was interrupted after the end of its history.")?,
+        None if *is_cut_short && findings.explanations.iter().any(|it| it.topic.may_be_delay()) => {
+            output.print("The test ended early, so a value that a node lacks may only be delayed.")?;
+        }
         None => {}
     }
     if findings.explanations.is_empty() {
@@ -250,7 +254,12 @@ fn explain_run(arguments: &ExplainArguments, run: &Path) -> Result<ExplainedRun,
         Some(answer) => answer,
         None => explain_failures(arguments, &evidence, &judged_history, folder, activity)?,
     };
-    Ok(ExplainedRun { tested: setting.tested.clone(), interruption: setting.interruption, findings })
+    Ok(ExplainedRun {
+        tested: setting.tested.clone(),
+        interruption: setting.interruption,
+        is_cut_short: setting.is_cut_short,
+        findings,
+    })
 }
 
 /// Explains all failures of the run in `folder`, with their source lines and their stored cause. Ends `activity`.

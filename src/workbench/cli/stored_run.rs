@@ -48,7 +48,7 @@ pub(super) fn folder_of(run: &Path) -> &Path {
 }
 
 /// Reads the configuration and the message journal of a stored run. `run` is the run folder or any file in it. Warns if
-/// a part of the journal had to be ignored.
+/// a part of the journal had to be ignored. If the results say that the run was cut short, so does the header.
 pub(super) fn messages(run: &Path) -> Result<(RunInfo, Journal), RunError> {
     if !run.exists() {
         return Err(RunError::NoRun);
@@ -63,7 +63,9 @@ pub(super) fn messages(run: &Path) -> Result<(RunInfo, Journal), RunError> {
     if let Some(ignored) = stored.ignored {
         warn(format_args!("{}: {ignored}", path.display()));
     }
-    Ok((stored.setting, stored.journal))
+    let mut header = stored.setting;
+    header.is_cut_short |= is_cut_short(&results(folder_of(run)));
+    Ok((header, stored.journal))
 }
 
 /// Returns the test that repeats the run in `folder`.
@@ -101,11 +103,14 @@ pub(super) fn results(folder: &Path) -> Json {
     text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
-/// Returns whether a run's history is only the start of a test. Its `header` and its [`results`] may each be missing,
-/// and only the results record a stop at the prompt, most aborts, and an interruption in an earlier release.
+/// Returns whether a run's history is only the start of a test. Its `header` and its [`results`] may each be missing.
 pub(super) fn is_partial(header: Option<&RunInfo>, results: &Json) -> bool {
-    let has_entry = |key: &str| !results["gloomers"][key].is_null();
-    header.is_some_and(RunInfo::has_ended_early) || has_entry("settled-at") || has_entry("cut-short")
+    let is_settled = !results["gloomers"]["settled-at"].is_null();
+    header.is_some_and(RunInfo::has_ended_early) || is_settled || is_cut_short(results)
+}
+
+fn is_cut_short(results: &Json) -> bool {
+    !results["gloomers"]["cut-short"].is_null()
 }
 
 /// Returns the name and the reason of each check that did not pass, according to a run's [`results`].

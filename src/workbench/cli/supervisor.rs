@@ -44,6 +44,7 @@ const PROGRESS_DELAY: Setting = Setting { variable: "GLOOMERS_PROGRESS_DELAY", d
 const NOTE_DELAYS: u32 = 5;
 
 static IS_QUIET: AtomicBool = AtomicBool::new(false);
+static HAS_NOTED_POLLING: AtomicBool = AtomicBool::new(false);
 /// Whether a test has a verdict that is in no file yet.
 static HAS_UNSAVED_RESULTS: AtomicBool = AtomicBool::new(false);
 /// The text that a forced exit prints to stdout. Whoever prints a test's report holds the lock.
@@ -86,7 +87,8 @@ pub(super) fn progress_delay() -> Duration {
 pub(super) fn start() -> Result<(), InvalidSetting> {
     let grace = GRACE_PERIOD.read()?;
     let delay = PROGRESS_DELAY.read()?;
-    StormNote { min_duration: NOTE_DELAYS * delay, print: |line| warn(line) }.enable();
+    gossip_gloomers_simulator::notes::print_with(|note| warn(note));
+    renew_notes();
 
     let spawned = spawn_supervisor(grace, delay);
     if spawned.is_ok() {
@@ -149,21 +151,29 @@ pub(super) fn unprinted_report() -> MutexGuard<'static, Vec<u8>> {
     UNPRINTED_REPORT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Allows one note on a storm and one on polling, which consider only the tests from now on.
+pub(super) fn renew_notes() {
+    StormNote { min_duration: NOTE_DELAYS * progress_delay() }.enable();
+    PollingCost::global().clear();
+    HAS_NOTED_POLLING.store(false, Ordering::Relaxed);
+}
+
 /// Shows each phase that takes longer than `delay`, until a signal arrives. Polling loops that have taken long get one
 /// note, even with `--quiet`.
 fn show_progress(delay: Duration) {
-    let mut has_noted_polling = false;
     while !interrupts::is_raised() {
         if !IS_QUIET.load(Ordering::Relaxed) {
             activity::show_if_due(delay, &notes::print_prose);
         }
         let polling_host = PollingCost::global().costliest_host(NOTE_DELAYS * delay).map(str::to_owned);
-        if !has_noted_polling && let Some(host) = polling_host {
+        if !HAS_NOTED_POLLING.load(Ordering::Relaxed)
+            && let Some(host) = polling_host
+        {
             warn(format_args!(
                 "{host} polls in a loop without sleeping. A short sleep in that loop, such as 10 ms, makes the test \
                  fast."
             ));
-            has_noted_polling = true;
+            HAS_NOTED_POLLING.store(true, Ordering::Relaxed);
         }
         thread::sleep(POLL_INTERVAL);
     }

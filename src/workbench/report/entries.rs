@@ -11,10 +11,25 @@ use gossip_gloomers_simulator::cluster::shutdown;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::retry_on_intr;
 
-/// Returns whether text that is written to `path` can be replaced later. That excludes pipes, devices, and links such
-/// as `/dev/stdout`.
+/// The number of symbolic links after which Linux gives up on a path.
+const MAX_LINKS: usize = 40;
+
+/// Returns whether text that is written to `path` can be replaced later. That excludes pipes, devices, and links to
+/// an open file descriptor, such as `/dev/stdout`.
 pub(super) fn is_rewritable(path: &Path) -> bool {
-    path.symlink_metadata().ok().is_none_or(|file| file.is_file())
+    let mut path = path.to_owned();
+    for _ in 0..MAX_LINKS {
+        let Ok(target) = fs::read_link(&path) else {
+            return path.metadata().ok().is_none_or(|file| file.is_file());
+        };
+        if path.starts_with("/dev") || path.starts_with("/proc") {
+            return false;
+        }
+        // A relative target starts in the link's folder.
+        path.pop();
+        path.push(target);
+    }
+    false
 }
 
 /// Runs `write`, and lets Ctrl-C wait for it unless a write to `path` could block.

@@ -199,6 +199,8 @@ fn checking_a_stopped_run_counts_only_the_anomalies_that_no_later_event_can_undo
     folder.run(&format!("{test} -w broadcast"));
     let report = folder.run("check store/latest").expect_status(2);
     assert!(mentions(&report, "the test ended early") && !report.contains("were lost"), "{report}");
+    let explanation = folder.run("explain").expect_status(0);
+    assert!(mentions(&explanation, "may only be delayed") && !mentions(&explanation, "never sent"), "{explanation}");
 
     // Another history takes the place of a stopped run's.
     folder.run(&format!("{test} -w echo"));

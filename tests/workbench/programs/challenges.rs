@@ -128,6 +128,8 @@ fn after_a_signal_the_files_have_the_finished_grades_and_the_other_runs_as_skipp
         executables::copy(&source, &folder.join("ada/1.py"));
         executables::script(&folder.join("ben/1"), "while :; do :; done");
         executables::copy(&source, &folder.join("cyd/1.py"));
+        // A link to a file counts as that file.
+        std::os::unix::fs::symlink("linked.xml", folder.join("all.xml")).expect("create the link");
 
         let options = "--bin-dir ada ben cyd --only 1 --junit all.xml --json-file all.json --markdown-file all.md";
         let mut command = folder.command();

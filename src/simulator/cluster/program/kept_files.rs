@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use gossip_gloomers_tracer::folders::{MEMORY, NODES, SYSTEM, TREE, WORK};
 
 use super::{Folders, Launch};
-use crate::cluster::shutdown::{remove_tree, return_borrowed, warn};
+use crate::cluster::shutdown::{remove_tree, return_borrowed};
+use crate::notes;
 
 /// The permission bits that let the owner read a file, and that give the owner full access to a folder.
 const OWNER_READ: u32 = 0o400;
@@ -71,7 +72,7 @@ impl Drop for RunFiles {
     fn drop(&mut self) {
         return_borrowed(self.path());
         if let Err(error) = self.keep() {
-            warn(&format!("Cannot keep all files that the nodes have written: {error}"));
+            notes::print(&format!("Cannot keep all files that the nodes have written: {error}"));
         }
     }
 }

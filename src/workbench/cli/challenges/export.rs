@@ -1,7 +1,7 @@
 //! Writes the results as JSON, Markdown and `JUnit`.
 //!
-//! The files are rewritten after each run, with the remaining runs as skipped. No grade is therefore lost, however the
-//! command ends.
+//! The files are rewritten after each run, with the remaining runs as skipped. They therefore lose no grade, however
+//! the command ends. Pipes and devices are written only at the end.
 
 use super::plan::{Plan, Submission};
 use super::run::ChallengeRun;

@@ -101,6 +101,10 @@ impl ChallengeRun {
         self.result.as_ref().is_ok_and(|result| self.challenge.is_met(result))
     }
 
+    pub(super) const fn lacks_program(&self) -> bool {
+        matches!(self.result, Err(NotRun::NoProgram))
+    }
+
     pub(super) const fn is_skipped(&self) -> bool {
         matches!(self.result, Err(NotRun::Interrupted))
     }
@@ -405,7 +409,7 @@ fn run_as_test(
     output: &Output<'_>,
 ) -> io::Result<ChallengeTest> {
     let not_run = |reason| Ok(ChallengeTest::without_report(Err(reason)));
-    // Ctrl-C may have cut short the diagnosis of the previous challenge.
+    // Ctrl-C may have cut short the challenge's first test, which this one repeats with preemption.
     if interrupts::is_raised() {
         return not_run(NotRun::Interrupted);
     }

@@ -43,8 +43,7 @@ impl<'a> ResultsTable<'a> {
         }
         let cells: String = row.iter().map(|run| class.cell(&run.challenge, run.result_or_grade())).collect();
         let met = row.iter().filter(|run| run.is_met()).count();
-        let graded = row.iter().filter(|run| !run.is_skipped()).count();
-        Some(class.name(&submission.name) + &cells + &class.end(met, graded))
+        Some(class.name(&submission.name) + &cells + &class.end(met, row.len()))
     }
 
     /// Returns the text below the table: the notes on the runs, the total of a single submission, and the unused files.
@@ -121,7 +120,7 @@ fn class_notes(submission: &Submission, run: &ChallengeRun) -> Vec<String> {
 /// Returns a line such as `3 of 19 met, 15 without a program`.
 fn total_line(runs: &[ChallengeRun]) -> String {
     let met = runs.iter().filter(|run| run.is_met()).count();
-    let missing = runs.iter().filter(|run| matches!(run.result, Err(NotRun::NoProgram))).count();
+    let missing = runs.iter().filter(|run| run.lacks_program()).count();
     let skipped = runs.iter().filter(|run| run.is_skipped()).count();
 
     let mut parts = vec![format!("{met} of {} met", runs.len())];

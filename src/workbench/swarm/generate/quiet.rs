@@ -30,7 +30,7 @@ const PARTITION_SECONDS: [u64; 2] = [3, 4];
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// The size of a cluster of built-in nodes. A repair that takes one step per node shows only in a large cluster.
-/// Programs keep their number, because each is a process.
+/// Nodes that are separate processes keep their number, because 50 of them would be slow.
 const QUIET_CLUSTER: usize = 50;
 
 impl Swarm {
@@ -58,7 +58,8 @@ impl Swarm {
             ..classic.clone()
         };
         draw_slow_network(&mut config, rng);
-        if rules.large_clusters && self.nodes.is_none() && !config.has_programs() {
+        let are_nodes_processes = config.has_programs() || self.is_real;
+        if rules.large_clusters && self.nodes.is_none() && !are_nodes_processes {
             config.nodes = TestConfig::numbered_nodes(QUIET_CLUSTER);
             config.concurrency = rules.threads * QUIET_CLUSTER;
         }
