@@ -111,12 +111,17 @@ impl Replica {
 
     /// Keeps a timeout running exactly while `peer` owes an acknowledgment. Progress restarts the timeout.
     fn update_timeout(&mut self, peer: Peer, has_progress: bool, now: Time) {
-        let is_unacked = self.links[peer].outbound.is_unacked();
-        if has_progress || !is_unacked {
+        let link = &self.links[peer];
+        if !link.outbound.is_unacked() {
             self.deadlines.clear(Event::Timeout(peer));
-        }
-        if is_unacked {
-            // Even without progress, because messages sent before the peer became a neighbor have no timeout yet.
+        } else if has_progress && let Some(last_sent) = link.last_sent {
+            // The peer's delay counts from the last message. A whole new delay could postpone a repair on a slow
+            // network until after Maelstrom's final reads.
+            let delay_end = last_sent + self.acknowledgment_delay(peer);
+            self.deadlines.clear(Event::Timeout(peer));
+            self.deadlines.by(Event::Timeout(peer), delay_end.max(now) + self.timeout(peer));
+        } else {
+            // Messages sent before the peer became a neighbor have no timeout yet.
             self.await_acknowledgment(peer, now);
         }
     }
