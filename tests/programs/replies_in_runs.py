@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A txn-rw-register node that replicates by sending `txn` requests to its peers, and writes its replies to them in runs.
+"""A txn-rw-register node that replicates by sending `txn` requests to its peers, and replies to them in runs.
 
 The first argument is its design, and the second is the length of a run.
 
