@@ -121,7 +121,7 @@ pub(super) fn debug(arguments: &DebugArguments, output: &mut Output<'_>) -> io::
 fn save_node(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<SavedNode, DebugError> {
     let activity = Activity::begin("reading the run");
     let folder = folder_of(run);
-    let (setting, journal) = stored_run::messages(run)?;
+    let (setting, journal) = stored_run::messages(run, &stored_run::results(folder))?;
     let judged_history = history(&history_file(folder.to_owned()), setting.workload)?;
     let config = stored_run::test(folder)?;
     // Prefer the history that includes the operations after the end of the test.

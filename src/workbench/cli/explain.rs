@@ -9,7 +9,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::{json, text_file};
-use gossip_gloomers_diagnosis::explain::{Evidence, Explanation, Interruption, Question, ReportLine};
+use gossip_gloomers_diagnosis::explain::{Evidence, Explanation, Interruption, Question, ReportLine, RunInfo};
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::locate::unreached::{self, UnreachedError};
 use gossip_gloomers_diagnosis::locate::{BusyThreadSearch, Locations};
@@ -17,6 +17,7 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::judge::{AddedFindings, Layout, check_with_trials};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use serde::Serialize;
+use serde_json::Value as Json;
 
 use super::notes::warn;
 use super::options::{CommonArguments, JsonFile, OUTPUT, StoreConfigFile};
@@ -98,10 +99,7 @@ pub(super) enum ExplainError {
 
 /// The explanations of a stored run.
 struct ExplainedRun {
-    /// The name of the program under test, which is empty if it is unknown.
-    tested: String,
-    interruption: Option<Interruption>,
-    is_cut_short: bool,
+    setting: RunInfo,
     findings: Findings,
 }
 
@@ -175,20 +173,20 @@ impl RunSelection {
 
 /// Prints the explanations for a human reader.
 fn print_text(selection: &RunSelection, explained: &ExplainedRun, output: &mut Output<'_>) -> io::Result<()> {
-    let ExplainedRun { tested, interruption, is_cut_short, findings } = explained;
+    let ExplainedRun { setting, findings } = explained;
     if let Some(unfinished) = &selection.unfinished {
         let run = unfinished.display();
         output.print(format_args!("The latest test, {run}, did not finish. Explaining the previous test:"))?;
         writeln!(output.writer)?;
     }
 
-    print_tested(&one_line(tested), output.writer)?;
-    match interruption {
+    print_tested(&one_line(&setting.tested), output.writer)?;
+    match setting.interruption {
         Some(Interruption::DuringHistory) => {
             output.print("The test was interrupted, so a value that a node lacks may only be delayed.")?;
         }
         Some(Interruption::AfterHistory) => output.print("The test was interrupted after the end of its history.")?,
-        None if *is_cut_short && findings.explanations.iter().any(|it| it.topic.may_be_delay()) => {
+        None if setting.is_cut_short && findings.explanations.iter().any(|it| it.topic.may_be_delay()) => {
             output.print("The test ended early, so a value that a node lacks may only be delayed.")?;
         }
         None => {}
@@ -203,7 +201,7 @@ fn print_text(selection: &RunSelection, explained: &ExplainedRun, output: &mut O
     // The report starts with a blank line, which is needed only below the name of the program.
     let report = findings.full_report();
     let lines = match report.as_slice() {
-        [ReportLine::Blank, rest @ ..] if tested.is_empty() => rest,
+        [ReportLine::Blank, rest @ ..] if setting.tested.is_empty() => rest,
         whole => whole,
     };
     print_lines(output.writer, output.screen, lines)
@@ -243,7 +241,8 @@ fn to_json(findings: &Findings) -> serde_json::Result<String> {
 fn explain_run(arguments: &ExplainArguments, run: &Path) -> Result<ExplainedRun, ExplainError> {
     let activity = Activity::begin("reading the run");
     let folder = folder_of(run);
-    let (setting, journal) = stored_run::messages(run)?;
+    let results = stored_run::results(folder);
+    let (setting, journal) = stored_run::messages(run, &results)?;
     let judged_history = history(&history_file(run.to_owned()), setting.workload)?;
     // The whole history also has the operations after the end of the test.
     let whole_history = whole_history(folder, &setting)?;
@@ -252,14 +251,9 @@ fn explain_run(arguments: &ExplainArguments, run: &Path) -> Result<ExplainedRun,
     let evidence = Evidence::new(&setting, whole_history.as_ref().unwrap_or(&judged_history), &journal);
     let findings = match answer_question(arguments, &evidence, folder)? {
         Some(answer) => answer,
-        None => explain_failures(arguments, &evidence, &judged_history, folder, activity)?,
+        None => explain_failures(arguments, &evidence, &judged_history, &results, folder, activity)?,
     };
-    Ok(ExplainedRun {
-        tested: setting.tested.clone(),
-        interruption: setting.interruption,
-        is_cut_short: setting.is_cut_short,
-        findings,
-    })
+    Ok(ExplainedRun { setting, findings })
 }
 
 /// Explains all failures of the run in `folder`, with their source lines and their stored cause. Ends `activity`.
@@ -267,10 +261,11 @@ fn explain_failures(
     arguments: &ExplainArguments,
     evidence: &Evidence<'_>,
     history: &History,
+    results: &Json,
     folder: &Path,
     activity: Activity,
 ) -> Result<Findings, ExplainError> {
-    let mut findings = all_findings(evidence, history, folder);
+    let mut findings = all_findings(evidence, history, results);
     let locations = source_locations(arguments, evidence, &findings, folder)?;
     findings.add_locations(evidence, &locations);
     findings.show_stall(evidence);
@@ -333,14 +328,13 @@ fn explain_minimal_test(arguments: &ExplainArguments, folder: &Path) -> Option<F
     }
 }
 
-/// Checks the history again, and explains all anomalies of the run in `folder`. A checker program is not run again.
-fn all_findings(evidence: &Evidence<'_>, history: &History, folder: &Path) -> Findings {
+/// Checks the history again, and explains all anomalies of the run. A checker program is not run again.
+fn all_findings(evidence: &Evidence<'_>, history: &History, results: &Json) -> Findings {
     let report = check_again(evidence, history);
-    let results = stored_run::results(folder);
-    let mut findings = Findings::all(evidence, Some(&*report), AddedFindings::stored(&results));
+    let mut findings = Findings::all(evidence, Some(&*report), AddedFindings::stored(results));
     // The checks of an interrupted test do not count.
     if evidence.setting.interruption.is_none() {
-        let failures = stored_run::failed_checks(&results);
+        let failures = stored_run::failed_checks(results);
         findings.add_failed_checks(evidence, &failures);
         findings.explain_missed_limits(evidence, &failures);
     }

@@ -48,8 +48,8 @@ pub(super) fn folder_of(run: &Path) -> &Path {
 }
 
 /// Reads the configuration and the message journal of a stored run. `run` is the run folder or any file in it. Warns if
-/// a part of the journal had to be ignored. If the results say that the run was cut short, so does the header.
-pub(super) fn messages(run: &Path) -> Result<(RunInfo, Journal), RunError> {
+/// a part of the journal had to be ignored. If its [`results`] say that the run was cut short, so does the header.
+pub(super) fn messages(run: &Path, results: &Json) -> Result<(RunInfo, Journal), RunError> {
     if !run.exists() {
         return Err(RunError::NoRun);
     }
@@ -64,7 +64,7 @@ pub(super) fn messages(run: &Path) -> Result<(RunInfo, Journal), RunError> {
         warn(format_args!("{}: {ignored}", path.display()));
     }
     let mut header = stored.setting;
-    header.is_cut_short |= is_cut_short(&results(folder_of(run)));
+    header.is_cut_short |= is_cut_short(results);
     Ok((header, stored.journal))
 }
 

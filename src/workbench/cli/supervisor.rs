@@ -165,18 +165,20 @@ fn show_progress(delay: Duration) {
         if !IS_QUIET.load(Ordering::Relaxed) {
             activity::show_if_due(delay, &notes::print_prose);
         }
-        let polling_host = PollingCost::global().costliest_host(NOTE_DELAYS * delay).map(str::to_owned);
-        if !HAS_NOTED_POLLING.load(Ordering::Relaxed)
-            && let Some(host) = polling_host
-        {
-            warn(format_args!(
-                "{host} polls in a loop without sleeping. A short sleep in that loop, such as 10 ms, makes the test \
-                 fast."
-            ));
-            HAS_NOTED_POLLING.store(true, Ordering::Relaxed);
+        if !HAS_NOTED_POLLING.load(Ordering::Relaxed) {
+            note_polling(NOTE_DELAYS * delay);
         }
         thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Names the host whose polling has cost the most time, if polling has cost at least `min_cost`.
+fn note_polling(min_cost: Duration) {
+    let Some(host) = PollingCost::global().costliest_host(min_cost).map(str::to_owned) else { return };
+    warn(format_args!(
+        "{host} polls in a loop without sleeping. A short sleep in that loop, such as 10 ms, makes the test fast."
+    ));
+    HAS_NOTED_POLLING.store(true, Ordering::Relaxed);
 }
 
 fn wait_until(is_over: impl Fn() -> bool) {

@@ -113,7 +113,7 @@ fn read_filter(arguments: &TraceArguments) -> Result<Filter, Rejection> {
 fn read_rows(run: &Path, filter: &Filter) -> Result<Vec<String>, TraceError> {
     let _activity = Activity::begin("reading the run");
     let folder = folder_of(run);
-    let (setting, journal) = stored_run::messages(run)?;
+    let (setting, journal) = stored_run::messages(run, &stored_run::results(folder))?;
     let judged_history = history(&history_file(folder.to_owned()), setting.workload)?;
     // Prefer the history that includes the operations after the end of the test.
     let history = whole_history(folder, &setting)?.unwrap_or(judged_history);

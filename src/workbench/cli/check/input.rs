@@ -9,6 +9,7 @@ use gossip_gloomers_diagnosis::explain::{Evidence, RunInfo};
 use gossip_gloomers_simulator::network::Journal;
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::workload::WorkloadKind;
+use serde_json::Value as Json;
 
 use super::recorded::{RecordedRun, read_edn};
 use crate::cli::notes::warn;
@@ -26,17 +27,21 @@ pub(super) struct HistorySource {
     pub(super) file: Option<PathBuf>,
     /// The journal beside the file, with its header. A Maelstrom run has none.
     messages: Result<(RunInfo, Journal), RunError>,
+    /// The content of `results.json` beside the file, or null.
+    results: Json,
 }
 
 impl HistorySource {
     /// Finds the history that an argument names, and reads the journal beside it.
     pub(super) fn open(argument: &Path) -> Self {
         if argument == Path::new(STDIN) {
-            return Self { name: argument.display().to_string(), file: None, messages: Err(RunError::NoRun) };
+            return Self { name: STDIN.to_owned(), file: None, messages: Err(RunError::NoRun), results: Json::Null };
         }
         let file = history_file(argument.to_owned());
         let _activity = Activity::begin("reading the messages");
-        Self { name: file.display().to_string(), messages: stored_run::messages(&file), file: Some(file) }
+        let results = stored_run::results(folder_of(&file));
+        let messages = stored_run::messages(&file, &results);
+        Self { name: file.display().to_string(), file: Some(file), messages, results }
     }
 
     pub(super) fn folder(&self) -> Option<&Path> {
@@ -69,7 +74,7 @@ impl HistorySource {
             Ok((_, journal)) => journal.crashes(),
             Err(_) => &[],
         };
-        Some(RecordedRun::read(self.folder()?, self.run_info(), crashes))
+        Some(RecordedRun::read(self.folder()?, &self.results, self.run_info(), crashes))
     }
 
     /// Reads the message counts from the results in the history's folder, because a history does not contain them.

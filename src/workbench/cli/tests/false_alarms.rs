@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_diagnosis::workers::{default_threads, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::judge::Judgement;
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -70,12 +71,17 @@ fn assert_never_missed(tests_of: impl Fn(&str) -> Vec<TestConfig>) {
     for &(name, design, challenges) in SOLUTIONS {
         let mut has_passed = false;
         for challenge in challenges {
-            for test in tests_of(challenge) {
+            let judge_test = |test: TestConfig| {
                 let seed = test.seed;
                 let judgement = run(design, test);
-                has_passed |= judgement.verdict() == Verdict::True;
-                if let Some(failure) = judgement.failure() {
-                    problems.push(format!("{name}: {challenge}, seed {seed}: {}", failure.description));
+                let failure = judgement.failure().map(|failure| failure.description);
+                Some((seed, judgement.verdict(), failure))
+            };
+            let results = parallel_map(default_threads(), tests_of(challenge).into_iter(), &|| false, judge_test);
+            for (seed, verdict, failure) in results {
+                has_passed |= verdict == Verdict::True;
+                if let Some(failure) = failure {
+                    problems.push(format!("{name}: {challenge}, seed {seed}: {failure}"));
                 }
             }
         }
