@@ -197,7 +197,7 @@ facts! {
         WrongJsonType { node: String, returned: String, value: String } =>
             format!("{node} returned {returned} instead of {value}. These are different JSON values."),
         /// The fates of the messages sent to a node, and the first few whose content never arrived. `resent` counts the
-        /// undelivered messages whose content arrived in a later message.
+        /// undelivered messages whose content arrived in another message.
         Deliveries {
             node: String,
             since_us: i64,
@@ -409,8 +409,8 @@ fn disk_fault_name<S: serde::Serializer>(fault: &DiskFault, serializer: S) -> Re
 fn describe_undelivered(undelivered: usize, resent: usize, failed: &[u64]) -> String {
     let copies = match resent {
         0 => String::new(),
-        _ if resent == undelivered => " The content of every undelivered message arrived in a later one.".to_owned(),
-        _ => format!(" The content of {} arrived in a later one.", counted(resent, "undelivered message")),
+        _ if resent == undelivered => " The content of every undelivered message arrived in another one.".to_owned(),
+        _ => format!(" The content of {} arrived in another one.", counted(resent, "undelivered message")),
     };
     let missing = match failed {
         [] => String::new(),

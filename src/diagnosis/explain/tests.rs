@@ -327,7 +327,7 @@ fn a_dropped_message_is_not_cited_as_missing_if_its_content_arrived_later() {
     let explanations = run.explained(None);
     let sentence =
         &explanations[0].steps.iter().find(|step| step.sentence.contains("was sent")).expect("a step").sentence;
-    let ending = "The content of 1 undelivered message arrived in a later one. Message 3 did not arrive.";
+    let ending = "The content of 1 undelivered message arrived in another one. Message 3 did not arrive.";
     assert!(sentence.ends_with(ending), "{sentence}");
 }
 

@@ -90,6 +90,26 @@ fn a_dropped_message_is_shown_with_its_line() {
 }
 
 #[test]
+fn a_dropped_message_is_not_called_missing_if_a_copy_arrived() {
+    if !is_possible() {
+        return;
+    }
+    let run = |steps: &[(&str, &str)]| Run::of_plan("set_deltas.py", "-w g-set --node-count 2", steps);
+    let add = ("1.5s", r#"invoke n1 {"type":"add","element":7}"#);
+
+    let with_later_copy = [("1s", "lose n1 > n0 delta"), add];
+    let with_earlier_copy = [("1s", "lose n0 > n1 delta_ok"), add, ("1.8s", "cut n0 | n1"), ("6s", "heal")];
+    for steps in [&with_later_copy[..], &with_earlier_copy] {
+        let explained = run(steps).explained(&[]);
+        assert!(mentions(&explained, "every undelivered message arrived in another one"), "{explained}");
+        assert!(!mentions(&explained, "did not arrive"), "{explained}");
+    }
+
+    let Run { printed, .. } = &run(&[("1s", "kill n0"), add, ("2.5s", "start")]);
+    assert!(mentions(printed, "A later message with the same content arrived at"), "{printed}");
+}
+
+#[test]
 fn a_wrong_poll_leads_to_the_reply_of_the_poll_and_not_to_that_of_the_send() {
     if is_possible() {
         let options = "-w kafka --node-count 1 --rate 100 --time-limit 1 --virtual-time -- slices";
