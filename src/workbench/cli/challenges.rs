@@ -142,8 +142,8 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
     Ok(if write_errors.is_empty() { worst_status } else { BROKEN })
 }
 
-/// Runs the challenges until a signal arrives, and returns a run for each attempt of the plan. Saves the results so far
-/// before each run, and prints each row of the table once it is complete, unless stdout is reserved for JSON.
+/// Runs the challenges until a signal arrives, and returns a run for each attempt of the plan. Saves each result at once,
+/// and then prints its row of the table if that is complete, unless stdout is reserved for JSON.
 fn run_all(
     plan: &Plan,
     runner: &ChallengeRunner,
@@ -156,18 +156,21 @@ fn run_all(
         .attempts()
         .map(|(submission, challenge)| runner.skipped(challenge, submission.programs.as_ref()))
         .collect();
+    let mut save = |runs: &[ChallengeRun]| {
+        // A file that cannot be written is reported once, at the end.
+        exporter.write(runs, Destinations::Files);
+        if arguments.json {
+            *supervisor::unprinted_report() = (to_json_lines(plan, runs) + "\n").into_bytes();
+        }
+    };
+
+    save(&runs);
     if !arguments.json {
         write!(output.writer, "{}", table.header())?;
     }
 
     for (index, (submission, challenge)) in plan.attempts().enumerate() {
         if !runs[index].lacks_program() && !interrupts::is_raised() {
-            // A file that cannot be written is reported once, at the end.
-            exporter.write(&runs, Destinations::Files);
-            if arguments.json {
-                *supervisor::unprinted_report() = (to_json_lines(plan, &runs) + "\n").into_bytes();
-            }
-
             // A note names the submission of its run, so it must not depend on the runs before.
             supervisor::renew_notes();
             let _activity = begin_activity(plan, challenge, submission);
@@ -175,6 +178,7 @@ fn run_all(
             // A signal may have reached the nodes or cut the checks short, so it must not decide a grade.
             if !interrupts::is_raised() {
                 runs[index] = run;
+                save(&runs);
             }
         }
         if !arguments.json

@@ -144,6 +144,7 @@ fn after_a_signal_the_files_have_the_finished_grades_and_the_other_runs_as_skipp
         assert_eq!(read("all.json").lines().map(grade).collect::<Vec<_>>(), ["met", "skipped", "skipped"]);
         let (junit, markdown) = (read("all.xml"), read("all.md"));
         assert!(junit.matches("<skipped").count() == 2 && junit.matches("<testcase").count() == 3, "{junit}");
-        assert!(markdown.matches("| ada | met |").count() == 1 && markdown.contains("| cyd | skipped |"), "{markdown}");
+        assert_eq!(markdown.matches("| ada | met | 1 of 1 |").count(), 1, "{markdown}");
+        assert!(markdown.contains("| cyd | skipped | 0 of 0 |"), "{markdown}");
     }
 }

@@ -43,7 +43,8 @@ impl<'a> ResultsTable<'a> {
         }
         let cells: String = row.iter().map(|run| class.cell(&run.challenge, run.result_or_grade())).collect();
         let met = row.iter().filter(|run| run.is_met()).count();
-        Some(class.name(&submission.name) + &cells + &class.end(met, row.len()))
+        let graded = row.iter().filter(|run| !run.is_skipped()).count();
+        Some(class.name(&submission.name) + &cells + &class.end(met, graded))
     }
 
     /// Returns the text below the table: the notes on the runs, the total of a single submission, and the unused files.
