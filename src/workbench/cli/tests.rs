@@ -2,6 +2,7 @@
 
 mod correct_solutions;
 mod false_alarms;
+mod float_ids;
 mod interruptions;
 mod key_order;
 mod lies;
