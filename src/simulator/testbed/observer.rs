@@ -93,7 +93,7 @@ pub trait Watch {
     fn work_limit(&self) -> Option<u64> {
         None
     }
-    /// Returns whether the user has asked for this very test. The runs of a search print no notes.
+    /// Returns whether the user has asked for this very test. Only such a test prints the line about a storm.
     fn is_users_test(&self) -> bool {
         false
     }

@@ -370,7 +370,7 @@ fn recorded_checker_options(evidence: &Evidence<'_>) -> CheckerOptions {
     CheckerOptions {
         consistency_models: setting.models.clone(),
         sent: evidence.scenario_values(),
-        // The run's own check is repeated, for the same findings. The explanations leave out what may only be delayed.
+        // The run's own check is repeated, for the same findings.
         is_partial: setting.is_settled(),
         has_one_node: setting.nodes.len() == 1,
         requires_current_reads: setting.requires_current_reads,
