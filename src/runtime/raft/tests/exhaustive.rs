@@ -396,16 +396,6 @@ fn no_order_of_messages_around_an_election_or_a_crash_breaks_a_small_cluster() {
 
 #[test]
 #[ignore = "exhaustive search, run by .ci/thorough"]
-fn no_order_of_events_around_a_partition_and_another_fault_breaks_a_small_cluster() {
-    let scope = Scope { network: Network::Ordered { cuts: 1 }, ..BASELINE };
-    for scope in [Scope { writes: 2, ..scope }, Scope { reads: true, ..scope }] {
-        explore(Scope { elections: 1, ..scope });
-        explore(Scope { crashes: 1, ..scope });
-    }
-}
-
-#[test]
-#[ignore = "exhaustive search, run by .ci/thorough"]
 fn no_order_of_two_commands_a_crash_a_partition_and_an_election_breaks_a_small_cluster() {
     let scope = Scope { network: Network::Ordered { cuts: 1 }, crashes: 1, elections: 1, ..BASELINE };
     explore(Scope { writes: 2, ..scope });
