@@ -33,5 +33,6 @@ pub mod protocol;
 pub mod recordings;
 pub mod rng;
 pub mod run;
+pub mod seeds;
 pub mod skip;
 pub mod tools;

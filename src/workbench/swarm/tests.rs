@@ -89,7 +89,7 @@ fn every_setting_of_the_nodes_passes_a_few_seeds() {
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn every_setting_of_the_nodes_passes_thousands_of_seeds() {
-    let first_seed = std::env::var("FIRST_SEED").unwrap_or_else(|_| "1".to_owned());
+    let first_seed = test_support::seeds::first_seed();
     assert_every_setting_passes(&format!("--seeds 2000 --first-seed {first_seed}"));
 }
 

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{env, thread};
 
+use test_support::seeds::first_seed;
+
 use crate::command_line::cause::{builtin_test, verify_causes};
 use crate::explain::citations::checked_marks;
 use crate::explain::expected::{assert_expected, transcript};
@@ -232,11 +234,10 @@ fn claims_hold_on_many_seeds() {
         return;
     }
     let seeds: usize = env::var("SEEDS").map_or(100, |seeds| seeds.parse().expect("SEEDS is a number"));
-    let first_seed: u64 = env::var("FIRST_SEED").map_or(1_000, |seed| seed.parse().expect("FIRST_SEED is a number"));
     let workload = |broken: &BuggyProgram| broken.options.split_whitespace().nth(1);
     let workloads = BROKEN.chunk_by(|one, next| workload(one) == workload(next));
     let runs = workloads.flat_map(|programs| {
-        let run = |index| (&programs[index % programs.len()], first_seed + (index / programs.len()) as u64);
+        let run = |index| (&programs[index % programs.len()], first_seed() + (index / programs.len()) as u64);
         (0..seeds).map(run)
     });
     let runs: Vec<(&BuggyProgram, u64)> = runs.collect();
@@ -278,7 +279,7 @@ fn causes_of_all_workloads_and_broken_programs_hold() {
         let BuggyProgram { program, options, .. } = &BROKEN[seed / 10 * 5 % BROKEN.len()];
         format!("test {options} --bin '{}' --virtual-time --quiet --seed {seed}", source(program))
     };
-    let first_seed = env::var("FIRST_SEED").map_or(1, |seed| seed.parse().expect("FIRST_SEED is a number"));
+    let first_seed = usize::try_from(first_seed()).expect("the seed fits");
     if is_possible() {
         verify_causes(100, (first_seed..).map(test));
     }

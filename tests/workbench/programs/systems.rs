@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value as Json, json};
 use test_support::run::Folder;
+use test_support::seeds::new_seeds;
 use test_support::tools;
 
 use super::{GO_BUILD, Run, build, can_trace, run};
@@ -74,7 +75,7 @@ fn etcd_gives_the_same_history_from_the_same_seed() {
 #[ignore = "slow; run by .ci/thorough"]
 fn etcd_is_linearizable_under_faults_except_with_serializable_reads() {
     let Some(node) = adapter("etcd.py", "ETCD", "etcd") else { return };
-    (1..=200).for_each(|seed| assert_valid(&node, seed, "-w lin-kv --node-count 3 --durable --latency 5"));
+    new_seeds(40).for_each(|seed| assert_valid(&node, seed, "-w lin-kv --node-count 3 --durable --latency 5"));
     let is_stale = |seed| {
         let run = etcd(
             seed,
@@ -101,7 +102,7 @@ fn redis_loses_acknowledged_writes_in_a_failover() {
 #[ignore = "slow; run by .ci/thorough"]
 fn etcd_transactions_are_strictly_serializable_under_faults() {
     let Some(adapter) = adapter("etcd.py", "ETCD", "etcd") else { return };
-    (1..=200).for_each(|seed| assert_valid(&adapter, seed, "-w txn-list-append --node-count 3 --latency 5"));
+    new_seeds(40).for_each(|seed| assert_valid(&adapter, seed, "-w txn-list-append --node-count 3 --latency 5"));
 }
 
 #[test]

@@ -115,8 +115,7 @@ fn no_correct_solution_fails_a_swarm_of_its_challenge() {
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn no_correct_solution_misses_its_challenge_in_thirty_seeds() {
-    let first_seed = std::env::var("FIRST_SEED").map_or(1, |seed| seed.parse().expect("a number"));
-    let seeds = first_seed..first_seed + 30;
+    let seeds = test_support::seeds::new_seeds(30);
     assert_never_missed(|challenge| swarm_tests(challenge, seeds.clone()));
     assert_never_missed(|challenge| {
         seeds.clone().map(|seed| TestConfig { seed, ..config(&format!("--challenge {challenge}")) }).collect()

@@ -182,7 +182,7 @@ fn a_near_miss_of_the_limit_on_messages_runs_to_its_end_and_names_the_most_repea
 }
 
 #[test]
-#[ignore = "slow, and 3d has the same checks; run by .ci/thorough"]
+#[ignore = "slow; run by .ci/thorough"]
 fn a_solution_that_exceeds_a_limit_of_3e_misses_that_challenge() {
     assert_caught(&VIOLATIONS.iter().filter(|it| it.test == "3e").collect::<Vec<_>>());
 }
