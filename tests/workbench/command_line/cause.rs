@@ -94,18 +94,34 @@ pub(crate) fn builtin_test(seed: usize) -> String {
     )
 }
 
-/// Runs a test, and returns what a plan must preserve: the signature of the failure, and the kind of the first finding.
+/// Runs a test, and returns what a plan must preserve: the kind of the failure, and the kind of the first finding.
 /// Operations that end with different errors are different findings.
-fn finding(folder: &Folder, command: &str) -> [Value; 3] {
+fn finding(folder: &Folder, command: &str) -> [Value; 4] {
     let json = |line: &str| {
         let json = folder.run_quoted(line).text;
         serde_json::from_str::<Value>(&json).expect(&json)
     };
-    let signature = json(&format!("{command} --quiet --json"))["gloomers"]["signature"].take();
+    let results = json(&format!("{command} --quiet --json"));
+    let signature = results["gloomers"]["signature"].clone();
     let first = &json("explain store/latest --json")[0];
     let title = first["title"].as_str().filter(|_| first["anomaly"] == "no success");
     let error = title.map(|title| title.replace(|letter: char| !letter.is_alphabetic(), ""));
-    [signature, first["anomaly"].clone(), error.into()]
+    [signature, kind_of_wrong_sum(&results).into(), first["anomaly"].clone(), error.into()]
+}
+
+/// Returns the kind of a counter's wrong final reads, if there are any. These kinds of failure share one signature.
+fn kind_of_wrong_sum(results: &Value) -> Option<&'static str> {
+    let counter = &results["workload"];
+    let highest_sum = counter["acceptable"].as_array()?.last()?[1].as_i64()?;
+    let wrong_reads = counter["errors"].as_array().filter(|reads| !reads.is_empty())?;
+
+    let has_right_read = wrong_reads.len() < counter["final-reads"].as_array()?.len();
+    let stale_reads = results["gloomers"]["stale-reads"].as_array().map_or(0, Vec::len);
+    if has_right_read && stale_reads >= wrong_reads.len() {
+        return Some("stale-read");
+    }
+    let is_too_low = wrong_reads.iter().any(|read| read["value"].as_i64().is_some_and(|sum| sum < highest_sum));
+    Some(if is_too_low { "sum-too-low" } else { "sum-too-high" })
 }
 
 /// Runs a test and verifies the reported cause by replaying it. Returns the kind of cause, or `None` if the test does
