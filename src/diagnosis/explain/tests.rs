@@ -289,9 +289,8 @@ fn dropped_ignored_and_in_flight_messages_are_distinguished() {
 fn untraceable_values_are_reported_as_untraceable() {
     let mut run = Run::new(0.0);
     run.broadcast(2, 4, 1_000);
-    for ms in [1_100, 1_200] {
-        run.send("n2", "n0", r#"{"type":"gossip","state":"H4sIAAAA"}"#, ms);
-    }
+    run.send("n2", "n0", r#"{"type":"gossip","state":"H4sIAAAA"}"#, 1_100);
+    run.send("n2", "n0", r#"{"type":"gossip","state":"H4sIAAAB"}"#, 1_200);
     run.deliver(1_115);
     run.read(0, "[]", 21_000);
     let explanations = run.explained(None);
