@@ -142,8 +142,8 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
     Ok(if write_errors.is_empty() { worst_status } else { BROKEN })
 }
 
-/// Runs the challenges until a signal arrives, and returns a run for each attempt of the plan. Saves each result at once,
-/// and then prints its row of the table if that is complete, unless stdout is reserved for JSON.
+/// Runs the challenges until a signal arrives, and returns a run for each attempt of the plan. Saves each result at
+/// once, and then prints its row of the table if that is complete, unless stdout is reserved for JSON.
 fn run_all(
     plan: &Plan,
     runner: &ChallengeRunner,
