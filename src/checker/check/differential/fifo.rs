@@ -6,6 +6,7 @@ use rand::RngExt as _;
 
 use super::calls::{PossibleCall, possible_calls};
 use super::generate::{Rng, Service, completion_kind, takes_effect, weighted};
+use super::queues::may_take_batches;
 use super::{Agreement, coverage_labels, integers, require_not_invalid, run_differential};
 use crate::check::queue::{self, EXACTLY_ONCE, FIFO};
 use crate::edn::Value;
@@ -104,7 +105,6 @@ struct Call {
 
 /// Splits each operation that did not fail into steps of one message.
 fn calls(history: &History) -> Vec<Call> {
-    let has_batches = history.ops().iter().any(|op| op.f == "dequeue" && op.value.items().is_some());
     let max_messages = history.ops().len();
 
     let mut calls = Vec::new();
@@ -113,7 +113,7 @@ fn calls(history: &History) -> Vec<Call> {
             vec![Step::Add(invocation.value.as_int().expect("a message"))]
         } else if let Some(reply) = acknowledgment {
             integers(&reply.value).into_iter().map(Step::Return).collect()
-        } else if invocation.f == "drain" || has_batches {
+        } else if invocation.f == "drain" || may_take_batches(history) {
             // Without a reply, any number of messages may have been taken.
             vec![Step::TakeAny; max_messages]
         } else {

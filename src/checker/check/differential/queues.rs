@@ -128,13 +128,17 @@ fn missed_deadlines(history: &History) -> Vec<u64> {
     missed
 }
 
+/// Returns whether a dequeue without a reply may have taken a batch, because no other returned a single message.
+pub(super) fn may_take_batches(history: &History) -> bool {
+    !entries(history, OpKind::Ok).any(|op| op.f == "dequeue" && op.value.as_int().is_some())
+}
+
 /// Returns the number of messages that were certainly lost.
 ///
 /// A message that missed its delivery deadline is not lost if a call without a reply may have taken it. Such a call
 /// must start before the deadline. A plain dequeue takes at most one message, while a drain or a batched dequeue takes
 /// any number.
 fn lost_count(history: &History) -> usize {
-    let has_batches = entries(history, OpKind::Ok).any(|op| op.f == "dequeue" && op.value.items().is_some());
     let mut deadlines = missed_deadlines(history);
     let mut dequeue_starts = Vec::new();
 
@@ -142,7 +146,7 @@ fn lost_count(history: &History) -> usize {
         if call.is("enqueue") || call.acknowledgment.is_some() {
             continue;
         }
-        if call.is("drain") || has_batches {
+        if call.is("drain") || may_take_batches(history) {
             // This call may have taken every message that was not yet overdue.
             deadlines.retain(|&deadline| deadline < call.invocation.index);
         } else {

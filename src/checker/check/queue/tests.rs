@@ -31,7 +31,28 @@ fn an_indeterminate_dequeue_leaves_the_loss_of_one_message_undecided() {
                     unknown outcome, such as operation 5, may have taken it. The outcomes of those operations";
     assert!(summary(&report).starts_with(expected), "{report:?}");
     let expected = "invalid: the queue lost at least 1 of these 2 acknowledged messages: 1, 2";
-    assert_eq!(summary(&checked(&["1 info dequeue nil", "2 ok drain []"])), expected);
+    let lines = ["0 ok enqueue 3", "1 ok dequeue 3", "1 info dequeue nil", "2 ok drain []"];
+    assert_eq!(summary(&checked(&lines)), expected);
+}
+
+#[test]
+fn an_indeterminate_dequeue_may_have_taken_a_batch_unless_the_dequeues_return_single_messages() {
+    let cases: [(&[&str], Verdict); 7] = [
+        (&["1 fail dequeue nil", "1 ok drain [3 4]"], Verdict::Unknown),
+        (&["1 ok dequeue nil", "1 ok drain [3 4]"], Verdict::Unknown),
+        (&["1 ok dequeue [3]", "1 ok drain [4]"], Verdict::Unknown),
+        (&["1 ok dequeue 3", "1 ok dequeue [4]", "1 ok drain []"], Verdict::Unknown),
+        (&["1 ok dequeue 3", "1 ok drain [4]"], Verdict::False),
+        (&["1 ok drain [3 4]", "0 ok enqueue 5", "1 ok dequeue 5"], Verdict::False),
+        (&["3 invoke dequeue nil", "3 info dequeue 3", "1 ok drain [4]"], Verdict::False),
+    ];
+    // Only the indeterminate dequeue can have taken the messages 1 and 2.
+    let start = ["2 info dequeue nil", "0 ok enqueue 3", "0 ok enqueue 4"];
+    for (rest, verdict) in cases {
+        let lines = [&start, rest].concat();
+        assert_eq!(checked(&lines).verdict(), verdict, "{rest:?}");
+        assert_eq!(in_order(&[], &lines).verdict(), verdict, "{rest:?} with fifo");
+    }
 }
 
 #[test]

@@ -96,6 +96,8 @@ pub(super) struct Tracks {
     has_lists: bool,
     /// Whether any dequeue returned a batch.
     has_batches: bool,
+    /// Whether any dequeue returned a message that was not in a batch.
+    has_single_messages: bool,
     /// The first returned list that is both a message and a list of messages.
     double_meaning: Option<Value>,
 }
@@ -105,7 +107,7 @@ impl Tracks {
     pub(super) fn of(history: &History) -> Self {
         let mut tracks = Self::default();
         // Enqueues come first, because they decide whether a returned list is a message or a batch. Indeterminate
-        // operations come last, because they may have taken a whole batch if any dequeue returned one.
+        // operations come last, because the other dequeues show whether they may have taken a whole batch.
         tracks.record_enqueues(history);
         tracks.record_deliveries(history);
         tracks.record_indeterminate(history);
@@ -181,8 +183,9 @@ impl Tracks {
             }
         }
 
-        // A history does not record how large a batch can be, so a blind dequeue may have taken any number of messages.
-        if self.has_batches {
+        // Only the other dequeues show whether the clients take batches, and nothing shows how large a batch can be.
+        let may_take_batches = self.has_batches || !self.has_single_messages;
+        if may_take_batches {
             for blind in &mut self.blind {
                 blind.is_unlimited = true;
             }
@@ -201,7 +204,7 @@ impl Tracks {
 
     /// Returns the messages in the completion of a dequeue or a drain. A nil value means that the queue was empty.
     ///
-    /// Sets `has_batches` if a dequeue returned a batch, and `double_meaning` if a returned list is ambiguous.
+    /// Sets `has_batches` or `has_single_messages` for a dequeue, and `double_meaning` if a returned list is ambiguous.
     fn read_messages(&mut self, op: &Op) -> Vec<Value> {
         if op.f == "drain" {
             let Some(items) = op.value.items() else { return Vec::new() };
@@ -214,8 +217,13 @@ impl Tracks {
         let messages = self.unpack(&op.value);
         // The value of an indeterminate dequeue may also be an error, such as `[:timeout "…"]`.
         let may_be_error = op.kind != OpKind::Ok && messages.iter().any(|it| !self.is_enqueued(it));
-        if self.is_batch(&op.value) && !may_be_error {
+        if may_be_error {
+            return messages;
+        }
+        if self.is_batch(&op.value) {
             self.has_batches = true;
+        } else {
+            self.has_single_messages = true;
         }
         messages
     }
