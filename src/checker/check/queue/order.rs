@@ -5,7 +5,7 @@
 //! linearizability proofs*, 2013). No search is needed. Only the first delivery of a message has a place in the order,
 //! and a dequeue that finds the queue empty is not checked, as with Knossos's `fifo-queue`.
 
-use super::tracks::{BlindTakers, Delivery, Track, Tracks};
+use super::tracks::{BlindTakers, Track, Tracks};
 use super::{EXACTLY_ONCE, suffix_minima};
 use crate::check::{AnomalyKind, BasicAnomaly, Paragraph, Violation, quoted};
 use crate::edn::Value;
@@ -78,7 +78,8 @@ struct SoleEnqueue {
 
 /// The evidence about when a message left the queue.
 struct MessageRemoval {
-    /// The earliest position at which a known operation can have taken the message, or `usize::MAX` if none can.
+    /// The earliest position at which a known operation can have taken the message, or `usize::MAX` if none can. A
+    /// batch that lists a later message first does not count.
     earliest: usize,
     /// A later message that precedes this one in the batch of its first delivery.
     batch_overtaker: Option<Overtaker>,
@@ -97,7 +98,7 @@ fn enqueued_at(track: &Track) -> Option<usize> {
 /// a *blind* operation may have taken it in time: a dequeue or drain whose outcome and messages are unknown.
 pub(super) fn check(history: &History, tracks: &Tracks, is_exactly_once: bool) -> OrderReport {
     let successors = first_successors(tracks);
-    let late_messages = late_messages(&successors, &removals(history, tracks));
+    let late_messages = late_messages(&successors, &removals(tracks));
     let repeated = tracks.by_message().find(|(_, track)| track.possible.len() > 1);
     let mut report = OrderReport {
         repeated: repeated.map(|(message, _)| message.clone()),
@@ -162,25 +163,22 @@ fn first_successors(tracks: &Tracks) -> Vec<Option<Overtaker>> {
 /// Returns the late messages, sorted by deadline. Both arguments are indexed by message ID.
 ///
 /// The deadline of a message is the first delivery of a message that was enqueued after it. The message is late if no
-/// known operation can have removed it by then, or if a later message precedes it within one batch.
+/// known operation can have removed it by then.
 fn late_messages(successors: &[Option<Overtaker>], removals: &[MessageRemoval]) -> Vec<Late> {
     let mut late = Vec::new();
     for (id, removal) in removals.iter().enumerate() {
         let Some(successor) = successors[id] else { continue };
         let deadline = successor.end;
         if deadline < removal.earliest {
-            late.push(Late { deadline, id, by: successor });
-        } else if let Some(overtaker) = removal.batch_overtaker {
-            late.push(Late { deadline, id, by: overtaker });
+            late.push(Late { deadline, id, by: removal.batch_overtaker.unwrap_or(successor) });
         }
     }
     late.sort_unstable();
     late
 }
 
-/// Returns two facts about each message, indexed by message ID: the earliest history position at which a known
-/// operation can have removed it, and a later message that precedes it in the batch that first delivered it, if any.
-fn removals(history: &History, tracks: &Tracks) -> Vec<MessageRemoval> {
+/// Returns the evidence about when each message left the queue, indexed by message ID.
+fn removals(tracks: &Tracks) -> Vec<MessageRemoval> {
     let mut removals = Vec::with_capacity(tracks.by_id.len());
     for track in &tracks.by_id {
         // An indeterminate operation that names the message may have taken it as soon as it began.
@@ -195,16 +193,15 @@ fn removals(history: &History, tracks: &Tracks) -> Vec<MessageRemoval> {
         for &id in &delivery.messages {
             let track = &tracks.by_id[id];
             let removal = &mut removals[id];
-            // Within a batch, this message left the queue after the messages listed before it. It therefore cannot have
-            // left before their enqueues began.
-            let taken_after = newest.map_or(delivery.start, |enqueue| enqueue.start.max(delivery.start));
-            removal.earliest = removal.earliest.min(taken_after);
-
-            // Only the first delivery of a message has a place in the order.
-            if !is_seen[id]
-                && let Some(ahead) = newest
+            if let Some(ahead) = newest
+                && track.acknowledged.first().is_some_and(|end| *end < ahead.start)
             {
-                removal.batch_overtaker = batch_overtaker(history, track, delivery, ahead);
+                // Behind a later message, this one is in order only if another operation has taken it in time.
+                if !is_seen[id] {
+                    removal.batch_overtaker = Some(Overtaker { end: delivery.end, id: ahead.id });
+                }
+            } else {
+                removal.earliest = removal.earliest.min(delivery.start);
             }
             is_seen[id] = true;
 
@@ -217,23 +214,6 @@ fn removals(history: &History, tracks: &Tracks) -> Vec<MessageRemoval> {
         }
     }
     removals
-}
-
-/// Returns the message `ahead`, which precedes the message of `track` in the batch `delivery`, if it should have
-/// followed: it was enqueued later, and no other operation can have taken the older message first.
-fn batch_overtaker(history: &History, track: &Track, delivery: &Delivery, ahead: SoleEnqueue) -> Option<Overtaker> {
-    let is_older = track.acknowledged.first().is_some_and(|end| *end < ahead.start);
-    if !is_older || may_be_taken_earlier(history, track, delivery) {
-        return None;
-    }
-    Some(Overtaker { end: delivery.end, id: ahead.id })
-}
-
-/// Returns whether another operation that got the message began before `delivery` completed.
-fn may_be_taken_earlier(history: &History, track: &Track, delivery: &Delivery) -> bool {
-    let other_ends = track.deliveries.iter().filter(|end| **end != delivery.end);
-    let other_starts = other_ends.filter_map(|end| history.partner(*end));
-    track.receipts.iter().copied().chain(other_starts).any(|start| start < delivery.end)
 }
 
 impl OrderReport {

@@ -153,6 +153,17 @@ fn a_fifo_queue_lets_no_message_overtake_another() {
 }
 
 #[test]
+fn a_batch_cannot_have_taken_a_message_in_time_if_it_lists_a_later_one_first() {
+    let (begin, early, end) = ("1 invoke dequeue nil", "2 ok dequeue [2]", "1 ok dequeue [2 1]");
+    let (begin_repeat, end_repeat) = ("3 invoke dequeue nil", "3 ok dequeue [1]");
+    let report = in_order(&[], &[begin, early, begin_repeat, end, end_repeat]);
+    assert_eq!(report.verdict(), Verdict::False);
+    assert_eq!(lines_of(&report)[2], "Operation 8 returned 2 ahead of 1.");
+    let in_time = in_order(&[], &[begin, begin_repeat, early, end, end_repeat]);
+    assert_eq!(in_time.verdict(), Verdict::True, "the third dequeue may have taken 1 first");
+}
+
+#[test]
 fn a_late_message_may_be_a_redelivery_unless_the_queue_delivers_exactly_once() {
     let lines = ["1 info dequeue nil", "2 ok dequeue 2", "2 ok dequeue 1"];
     assert!(summary(&in_order(&[], &lines)).starts_with("unknown: message 2 overtook message 1, unless operation 5"));
