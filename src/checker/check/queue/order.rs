@@ -46,6 +46,8 @@ pub struct Overtaken {
     later: Value,
     later_enqueue: u64,
     later_delivery: u64,
+    /// The first operation that returned any later message.
+    deadline: u64,
     /// Whether an indeterminate operation may have taken this message in time, but only in place of another.
     has_rival: bool,
 }
@@ -81,6 +83,8 @@ struct MessageRemoval {
     /// The earliest position at which a known operation can have taken the message, or `usize::MAX` if none can. A
     /// batch that lists a later message first does not count.
     earliest: usize,
+    /// The position at which the first delivery began.
+    first_start: Option<usize>,
     /// A later message that precedes this one in the batch of its first delivery.
     batch_overtaker: Option<Overtaker>,
 }
@@ -169,9 +173,16 @@ fn late_messages(successors: &[Option<Overtaker>], removals: &[MessageRemoval]) 
     for (id, removal) in removals.iter().enumerate() {
         let Some(successor) = successors[id] else { continue };
         let deadline = successor.end;
-        if deadline < removal.earliest {
-            late.push(Late { deadline, id, by: removal.batch_overtaker.unwrap_or(successor) });
+        if removal.earliest < deadline {
+            continue;
         }
+        // The order within the first delivery matters only if that delivery began in time.
+        let began_in_time = removal.first_start.is_some_and(|start| start < deadline);
+        let by = match removal.batch_overtaker {
+            Some(overtaker) if began_in_time => overtaker,
+            _ => successor,
+        };
+        late.push(Late { deadline, id, by });
     }
     late.sort_unstable();
     late
@@ -183,10 +194,9 @@ fn removals(tracks: &Tracks) -> Vec<MessageRemoval> {
     for track in &tracks.by_id {
         // An indeterminate operation that names the message may have taken it as soon as it began.
         let earliest = track.receipts.iter().copied().min().unwrap_or(usize::MAX);
-        removals.push(MessageRemoval { earliest, batch_overtaker: None });
+        removals.push(MessageRemoval { earliest, first_start: None, batch_overtaker: None });
     }
 
-    let mut is_seen = vec![false; removals.len()];
     for delivery in &tracks.deliveries {
         // Among the messages so far in this batch, the enqueue that began last.
         let mut newest: Option<SoleEnqueue> = None;
@@ -197,13 +207,13 @@ fn removals(tracks: &Tracks) -> Vec<MessageRemoval> {
                 && track.acknowledged.first().is_some_and(|end| *end < ahead.start)
             {
                 // Behind a later message, this one is in order only if another operation has taken it in time.
-                if !is_seen[id] {
+                if removal.first_start.is_none() {
                     removal.batch_overtaker = Some(Overtaker { end: delivery.end, id: ahead.id });
                 }
             } else {
                 removal.earliest = removal.earliest.min(delivery.start);
             }
-            is_seen[id] = true;
+            removal.first_start.get_or_insert(delivery.start);
 
             // In an unordered batch, no message is ahead of another.
             if delivery.is_ordered
@@ -253,6 +263,7 @@ impl Overtaken {
             later: tracks.messages[late.by.id].clone(),
             later_enqueue: op_index(history.partner(later_start).unwrap_or(later_start)),
             later_delivery: op_index(late.by.end),
+            deadline: op_index(late.deadline),
             has_rival: false,
         }
     }
@@ -268,7 +279,7 @@ impl Overtaken {
 
     /// Explains the anomaly with the enqueues and the deliveries of both messages.
     pub(super) fn paragraph(&self) -> Paragraph {
-        let Self { enqueue, later_enqueue, later_delivery, .. } = *self;
+        let Self { enqueue, later_enqueue, later_delivery, deadline, .. } = *self;
         let message = quoted(&self.message);
         let later = quoted(&self.later);
 
@@ -283,13 +294,19 @@ impl Overtaken {
             }
         };
         let mut lines = vec![self.title(), enqueued, delivered];
+        let mut ops = vec![enqueue, later_enqueue, later_delivery];
+        ops.extend(self.delivery);
+        if deadline != later_delivery {
+            lines.push(format!(
+                "No operation that returned {message} in order had begun when operation {deadline} returned a later \
+                 message."
+            ));
+            ops.push(deadline);
+        }
         if self.has_rival {
             let line = "Too few operations with an unknown outcome had begun to have taken all the overtaken messages.";
             lines.push(line.to_owned());
         }
-
-        let mut ops = vec![enqueue, later_enqueue, later_delivery];
-        ops.extend(self.delivery);
         Paragraph::new(ANOMALY.name(), lines).with_ops(ops)
     }
 }

@@ -158,9 +158,20 @@ fn a_batch_cannot_have_taken_a_message_in_time_if_it_lists_a_later_one_first() {
     let (begin_repeat, end_repeat) = ("3 invoke dequeue nil", "3 ok dequeue [1]");
     let report = in_order(&[], &[begin, early, begin_repeat, end, end_repeat]);
     assert_eq!(report.verdict(), Verdict::False);
-    assert_eq!(lines_of(&report)[2], "Operation 8 returned 2 ahead of 1.");
+    let expected = [
+        "Operation 8 returned 2 ahead of 1.",
+        "No operation that returned 1 in order had begun when operation 6 returned a later message.",
+    ];
+    assert_eq!(lines_of(&report)[2..], expected);
     let in_time = in_order(&[], &[begin, begin_repeat, early, end, end_repeat]);
     assert_eq!(in_time.verdict(), Verdict::True, "the third dequeue may have taken 1 first");
+}
+
+#[test]
+fn a_reversed_batch_is_not_blamed_if_the_message_was_overtaken_before_it_began() {
+    let lines =
+        ["0 ok enqueue 3", "2 ok dequeue [2]", "3 invoke dequeue nil", "1 ok dequeue [3 1]", "3 ok dequeue [1]"];
+    assert_eq!(lines_of(&in_order(&[], &lines))[0], "message 2 overtook message 1");
 }
 
 #[test]
