@@ -55,3 +55,8 @@ pub(super) fn acknowledgments(calls: &[PossibleCall<'_>]) -> Vec<u64> {
 pub(super) fn entries(history: &History, kind: OpKind) -> impl Iterator<Item = &Op> {
     history.ops().iter().filter(move |op| op.is_client() && op.kind == kind)
 }
+
+/// Returns whether a dequeue without a reply may have taken a batch, because no other returned a single message.
+pub(super) fn may_take_batches(history: &History) -> bool {
+    !entries(history, OpKind::Ok).any(|op| op.f == "dequeue" && op.value.as_int().is_some())
+}

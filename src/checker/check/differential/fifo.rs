@@ -4,9 +4,8 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use rand::RngExt as _;
 
-use super::calls::{PossibleCall, possible_calls};
+use super::calls::{PossibleCall, may_take_batches, possible_calls};
 use super::generate::{Rng, Service, completion_kind, takes_effect, weighted};
-use super::queues::may_take_batches;
 use super::{Agreement, coverage_labels, integers, require_not_invalid, run_differential};
 use crate::check::queue::{self, EXACTLY_ONCE, FIFO};
 use crate::edn::Value;
@@ -106,6 +105,7 @@ struct Call {
 /// Splits each operation that did not fail into steps of one message.
 fn calls(history: &History) -> Vec<Call> {
     let max_messages = history.ops().len();
+    let allows_batches = may_take_batches(history);
 
     let mut calls = Vec::new();
     for PossibleCall { invocation, acknowledgment } in possible_calls(history) {
@@ -113,7 +113,7 @@ fn calls(history: &History) -> Vec<Call> {
             vec![Step::Add(invocation.value.as_int().expect("a message"))]
         } else if let Some(reply) = acknowledgment {
             integers(&reply.value).into_iter().map(Step::Return).collect()
-        } else if invocation.f == "drain" || may_take_batches(history) {
+        } else if invocation.f == "drain" || allows_batches {
             // Without a reply, any number of messages may have been taken.
             vec![Step::TakeAny; max_messages]
         } else {

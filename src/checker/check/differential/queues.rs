@@ -2,7 +2,7 @@
 
 use rand::RngExt as _;
 
-use super::calls::{PossibleCall, acknowledgments, entries, possible_calls};
+use super::calls::{PossibleCall, acknowledgments, entries, may_take_batches, possible_calls};
 use super::generate::{Rng, Service, completion_kind, one_of, takes_effect, weighted};
 use super::{Agreement, Verdict, coverage_labels, integers, require_not_invalid, run_differential, without};
 use crate::check::CheckReport as _;
@@ -128,17 +128,13 @@ fn missed_deadlines(history: &History) -> Vec<u64> {
     missed
 }
 
-/// Returns whether a dequeue without a reply may have taken a batch, because no other returned a single message.
-pub(super) fn may_take_batches(history: &History) -> bool {
-    !entries(history, OpKind::Ok).any(|op| op.f == "dequeue" && op.value.as_int().is_some())
-}
-
 /// Returns the number of messages that were certainly lost.
 ///
 /// A message that missed its delivery deadline is not lost if a call without a reply may have taken it. Such a call
 /// must start before the deadline. A plain dequeue takes at most one message, while a drain or a batched dequeue takes
 /// any number.
 fn lost_count(history: &History) -> usize {
+    let allows_batches = may_take_batches(history);
     let mut deadlines = missed_deadlines(history);
     let mut dequeue_starts = Vec::new();
 
@@ -146,7 +142,7 @@ fn lost_count(history: &History) -> usize {
         if call.is("enqueue") || call.acknowledgment.is_some() {
             continue;
         }
-        if call.is("drain") || may_take_batches(history) {
+        if call.is("drain") || allows_batches {
             // This call may have taken every message that was not yet overdue.
             deadlines.retain(|&deadline| deadline < call.invocation.index);
         } else {
