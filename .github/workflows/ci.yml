@@ -59,8 +59,7 @@ jobs:
           cd target/container
           docker run --rm --security-opt seccomp=unconfined --volume "$PWD:/work" gloomers \
             test -w broadcast --bin ./node --virtual-time --check-determinism --time-limit 5
-  # The next two jobs are not in .ci/run: one needs targets that only rustup has, and the other a tool that is slow to
-  # build.
+  # The next two jobs are not in .ci/run: one compiles six targets, and the other needs a tool that is slow to build.
   release-targets:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
