@@ -1,0 +1,51 @@
+//! Tests the recovery from sequences of faults that random plans hardly ever draw.
+//!
+//! Each sequence is harmful only if it meets the nodes' timers at the right moment, so each test tries a range of times.
+
+use std::time::Duration;
+
+use gossip_gloomers::gossip::Settings;
+use test_support::rng::Rng;
+
+use crate::convergence::RECOVERY;
+use crate::faults::block;
+use crate::network::Action::{Append, Heal};
+use crate::network::{Action, Cluster, Network};
+
+const fn ms(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+const DEFAULT: Settings = Settings { max_staleness: None };
+
+/// Carries out the actions, each at its time in milliseconds. Returns whether the cluster converges within `bound` of
+/// the last one.
+fn converges(mut cluster: Cluster, actions: Vec<(u64, Action)>, bound: Duration) -> bool {
+    let end = actions.iter().map(|(at, _)| *at).max().expect("there is an action");
+    for (at, action) in actions {
+        cluster.schedule(ms(at), action);
+    }
+    cluster.advance(ms(end));
+    cluster.advance_until(bound, |cluster| cluster.oracle.have_converged(cluster.running()))
+}
+
+fn cluster(nodes: usize, latency: Duration, settings: Settings) -> Cluster {
+    Cluster::new(nodes, Network::constant(latency), settings, Rng::new(1))
+}
+
+/// The follower's acknowledgment of the earlier writes arrives long after the last write was lost. It must not postpone
+/// the retransmission.
+#[test]
+fn a_slow_cluster_converges_before_the_final_reads_if_only_the_last_of_several_writes_is_lost() {
+    for gap in (200..=3000).step_by(200) {
+        let cut = 3500 + 2 * gap;
+        let actions = vec![
+            (3500, Append(0)),
+            (3500 + gap, Append(0)),
+            (cut, block(3, |from, to| from == 0 && to == 1)),
+            (cut + 1, Append(0)),
+            (cut + 2, Heal),
+        ];
+        assert!(converges(cluster(3, ms(1000), DEFAULT), actions, RECOVERY), "the writes are {gap} ms apart");
+    }
+}
