@@ -288,3 +288,16 @@ fn an_idle_cluster_makes_messages_visible_after_a_flapping_link_to_a_restarted_h
         }
     });
 }
+
+/// Maelstrom's final phase reads each key from its start, and has time for only about fifty polls.
+#[test]
+fn one_poll_returns_a_long_log_whole() {
+    const MESSAGES: usize = 15_000;
+    let mut cluster = NodeCluster::<Kafka>::of(2, Duration::ZERO, Rng::new(1));
+    for message in 0..MESSAGES {
+        cluster.send(message % 2, json!({"type": "send", "key": "0", "msg": message}));
+    }
+    cluster.advance(Duration::from_secs(5));
+    let reply = cluster.request(0, json!({"type": "poll", "offsets": {"0": 0}}));
+    assert_eq!(reply["msgs"]["0"].as_array().map(Vec::len), Some(MESSAGES));
+}
