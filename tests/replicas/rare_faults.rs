@@ -49,3 +49,13 @@ fn a_slow_cluster_converges_before_the_final_reads_if_only_the_last_of_several_w
         assert!(converges(cluster(3, ms(1000), DEFAULT), actions, RECOVERY), "the writes are {gap} ms apart");
     }
 }
+
+/// n1 loses the hub while the cluster is idle, and becomes a hub itself. It must keep looking for a way through n2.
+#[test]
+fn an_idle_node_gets_operations_through_a_third_node_while_its_link_to_the_hub_stays_cut() {
+    for write in (6_000..30_000).step_by(2_000) {
+        let cut = block(3, |from, to| from + to == 1);
+        let actions = vec![(3000, Append(1)), (4000, cut), (4500, Append(1)), (write, Append(0))];
+        assert!(converges(cluster(3, ms(100), DEFAULT), actions, RECOVERY), "the hub writes at {write} ms");
+    }
+}
