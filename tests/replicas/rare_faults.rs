@@ -8,7 +8,7 @@ use gossip_gloomers::gossip::Settings;
 use test_support::rng::Rng;
 
 use crate::convergence::RECOVERY;
-use crate::faults::block;
+use crate::faults::{block, ring};
 use crate::network::Action::{Append, Heal};
 use crate::network::{Action, Cluster, Network};
 
@@ -47,6 +47,17 @@ fn a_slow_cluster_converges_before_the_final_reads_if_only_the_last_of_several_w
             (cut + 2, Heal),
         ];
         assert!(converges(cluster(3, ms(1000), DEFAULT), actions, RECOVERY), "the writes are {gap} ms apart");
+    }
+}
+
+/// The idle followers lose the hub together, and each follows its lower neighbor. The hub notices nothing.
+#[test]
+fn an_operation_does_not_climb_the_chain_that_a_thin_ring_has_left() {
+    const NODES: usize = 100;
+    for start in [11_000, 12_000, 13_000] {
+        let heal = start + 5900;
+        let actions = vec![(start, ring(NODES, 1)), (heal, Heal), (heal + 100, Append(NODES - 4))];
+        assert!(converges(cluster(NODES, ms(200), DEFAULT), actions, RECOVERY), "the ring starts at {start} ms");
     }
 }
 
