@@ -8,8 +8,8 @@ use gossip_gloomers::gossip::Settings;
 use test_support::rng::Rng;
 
 use crate::convergence::RECOVERY;
-use crate::faults::{block, ring};
-use crate::network::Action::{Append, Heal};
+use crate::faults::{block, isolate, ring};
+use crate::network::Action::{Append, Heal, Pause, Resume};
 use crate::network::{Action, Cluster, Network};
 
 const fn ms(ms: u64) -> Duration {
@@ -47,6 +47,28 @@ fn a_slow_cluster_converges_before_the_final_reads_if_only_the_last_of_several_w
             (cut + 2, Heal),
         ];
         assert!(converges(cluster(3, ms(1000), DEFAULT), actions, RECOVERY), "the writes are {gap} ms apart");
+    }
+}
+
+/// While the hub is paused, the third write is on two ways to it, so n1 learns that the hub holds that write without
+/// getting its acknowledgment. The cut drops the round with that acknowledgment and the last write. n1 then has nothing
+/// to resend, so only the hub's own timeout can repair the loss.
+#[test]
+fn the_hub_resends_a_lost_round_although_the_follower_has_nothing_to_resend() {
+    for resume in (8_000..9_000).step_by(10) {
+        let actions = vec![
+            (1000, Append(1)),
+            (1100, Append(2)),
+            (6000, Pause(0)),
+            (6100, Append(2)),
+            (resume, Resume(0)),
+            (resume + 150, Pause(1)),
+            (resume + 160, isolate(3, 1)),
+            (resume + 290, Append(0)),
+            (11_000, Resume(1)),
+            (12_000, Heal),
+        ];
+        assert!(converges(cluster(3, ms(200), DEFAULT), actions, RECOVERY), "the hub resumes at {resume} ms");
     }
 }
 
