@@ -5,8 +5,11 @@
 use std::time::Duration;
 
 use gossip_gloomers::gossip::Settings;
+use gossip_gloomers::nodes::Broadcast;
+use serde_json::json;
 use test_support::rng::Rng;
 
+use crate::cluster::NodeCluster;
 use crate::convergence::RECOVERY;
 use crate::faults::{block, isolate, ring};
 use crate::network::Action::{Append, Heal, Pause, Resume};
@@ -17,6 +20,7 @@ const fn ms(ms: u64) -> Duration {
 }
 
 const DEFAULT: Settings = Settings { max_staleness: None };
+const DIRECT: Settings = Settings { max_staleness: Some(Duration::ZERO) };
 
 /// Carries out the actions, each at its time in milliseconds. Returns whether the cluster converges within `bound` of
 /// the last one.
@@ -47,6 +51,51 @@ fn a_slow_cluster_converges_before_the_final_reads_if_only_the_last_of_several_w
             (cut + 2, Heal),
         ];
         assert!(converges(cluster(3, ms(1000), DEFAULT), actions, RECOVERY), "the writes are {gap} ms apart");
+    }
+}
+
+/// The cut drops both the direct messages and the follower's message to the hub, and the lost operations are longer
+/// than a digest.
+#[test]
+fn direct_mode_repairs_a_burst_of_writes_that_a_cut_has_dropped() {
+    for cut in (9_000..14_000).step_by(50) {
+        let mut actions = vec![(70, Append(2)), (5000, Append(2)), (8950, Append(2)), (cut, isolate(3, 2))];
+        actions.extend(vec![(cut + 50, Append(2)); 6]);
+        actions.extend([(cut + 2300, Append(2)), (cut + 2350, Heal)]);
+        assert!(converges(cluster(3, ms(200), DIRECT), actions, Duration::from_secs(8)), "the cut is at {cut} ms");
+    }
+}
+
+/// The idle followers ping the hub after 12 s, lose it together, and form a deep tree.
+#[test]
+fn direct_mode_does_not_delay_an_operation_at_each_hop_of_a_deep_tree() {
+    for writer in 1..16 {
+        for write in [12_500, 13_000, 13_500] {
+            let actions = vec![(11_000, ring(16, 1)), (write, Append(writer)), (16_500, Heal)];
+            assert!(converges(cluster(16, ms(100), DIRECT), actions, RECOVERY), "n{writer} writes at {write} ms");
+        }
+    }
+}
+
+#[test]
+fn direct_mode_sends_the_parts_of_a_long_backlog_without_waiting_between_them() {
+    const VALUES: usize = 40;
+    let mut cluster = NodeCluster::<Broadcast>::starting(3, ms(100), DIRECT, Rng::new(1));
+    cluster.min_latency = ms(100);
+    cluster.advance(Duration::from_secs(3));
+
+    cluster.blocked = [(2, 0), (2, 1), (0, 2), (1, 2)].into();
+    for index in 0..VALUES {
+        // Only two of these values fit in one message.
+        cluster.send(2, json!({"type": "broadcast", "message": format!("{index}{}", "x".repeat(100_000))}));
+    }
+    cluster.advance(Duration::from_secs(4));
+    cluster.heal();
+    cluster.advance(RECOVERY);
+
+    for node in 0..3 {
+        let reply = cluster.request(node, json!({"type": "read"}));
+        assert_eq!(reply["messages"].as_array().map(Vec::len), Some(VALUES), "n{node}");
     }
 }
 
