@@ -35,6 +35,7 @@ mod redundancy;
 mod routes;
 mod seeds;
 mod slow_reader;
+mod slowest_recovery;
 mod snapshots;
 mod stability;
 mod staleness;
