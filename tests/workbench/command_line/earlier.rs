@@ -14,8 +14,8 @@ use super::mentions;
 const EARLIER: &str = concat!(env!("REPOSITORY"), "/tests/earlier");
 
 /// The releases that have client programs, and whose run folders can be replayed.
-const WITH_CLIENTS: [&str; 8] =
-    ["26c0c50", "21ca1152", "e22a2617", "cd84c258", "d2386ab4", "527737a5", "e3ea2b69", "fcd8ce44"];
+const WITH_CLIENTS: [&str; 9] =
+    ["26c0c50", "21ca1152", "e22a2617", "cd84c258", "d2386ab4", "527737a5", "e3ea2b69", "fcd8ce44", "a52af363"];
 
 /// Runs each command line in a shell, all in one folder, and checks the exit status in front of it.
 fn assert_exit_codes(lines: &str) {
@@ -70,6 +70,7 @@ fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
         ("527737a5/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
         ("e3ea2b69/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
         ("fcd8ce44/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
+        ("a52af363/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
     ] {
         let Outcome { status, text: results, .. } = folder.run_args(&["check", path, "-w", "broadcast", "--json"]);
         let results: Value = serde_json::from_str(&results).unwrap_or_else(|error| panic!("{error}: {results}"));
@@ -111,6 +112,9 @@ fn run_folders_from_earlier_releases_can_be_traced() {
         ("fcd8ce44/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
         ("fcd8ce44/run/minimal", "n1 stderr: started"),
         ("fcd8ce44/clients", "c1 invoke: knock 1"),
+        ("a52af363/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
+        ("a52af363/run/minimal", "n1 stderr: started"),
+        ("a52af363/clients", "c1 invoke: knock 1"),
     ] {
         let Outcome { status, text, .. } = folder.run_args(&["trace", path]);
         assert!(status == 0 && text.contains(row), "{path}: {text}");
@@ -132,10 +136,38 @@ fn an_earlier_run_with_client_programs_keeps_its_assertions_and_its_checkers_fin
 fn an_earlier_run_that_ended_early_is_not_checked_as_a_whole_test() {
     let folder = stored_files();
     let checker = format!("{EARLIER}/26c0c50/programs/checker.sh");
-    for run in ["d2386ab4/ended_early", "527737a5/ended_early", "e3ea2b69/ended_early", "fcd8ce44/ended_early"] {
+    for release in ["d2386ab4", "527737a5", "e3ea2b69", "fcd8ce44", "a52af363"] {
+        let run = &format!("{release}/ended_early");
         let Outcome { status, text, .. } = folder.run_args(&["check", run, "--checker", &checker]);
         assert!(status == 1 && mentions(&text, "the test ended early"), "{run}: {text}");
     }
+}
+
+#[test]
+fn the_journal_of_an_earlier_run_shows_that_it_was_stopped() {
+    // The folder has no results, which would also show the stop.
+    let folder = stored_files();
+    let Outcome { status, text, .. } = folder.run("check a52af363/stopped");
+    assert!(status == 2 && mentions(&text, "the test ended early"), "{text}");
+
+    let Outcome { status, text, .. } = folder.run("explain a52af363/stopped");
+    assert!(status == 0 && mentions(&text, "a value that a node lacks may only be delayed"), "{text}");
+}
+
+#[test]
+fn an_earlier_stall_keeps_the_summaries_of_its_messages() {
+    let folder = stored_files();
+    let Outcome { status, text, .. } = folder.run("explain a52af363/stalled");
+    assert!(status == 0 && mentions(&text, "60 × entry_reply accepted=false have=0"), "{text}");
+}
+
+#[test]
+fn an_earlier_kafka_history_shows_that_a_commit_was_only_late() {
+    // Only an `assign` with the mark `after-recovery?` can show that the node caught up.
+    let folder = stored_files();
+    let Outcome { status, text, .. } = folder.run("check a52af363/late_commit -w kafka");
+    let details = ["1 × forgotten-commit", "that node caught up later"];
+    assert!(status == 0 && details.iter().all(|detail| mentions(&text, detail)), "{text}");
 }
 
 #[test]
@@ -214,6 +246,7 @@ fn shard_reports_from_earlier_releases_are_merged_with_all_their_failures() {
         ("527737a5", &[1, 3, 5, 6]),
         ("e3ea2b69", &[1, 3, 5, 6]),
         ("fcd8ce44", &[1, 3, 5, 6]),
+        ("a52af363", &[1, 3, 5, 6]),
     ] {
         let [first, second] = [1, 2].map(|shard| format!("{release}/shard-{shard}.json"));
         let Outcome { status, text, .. } = folder.run_args(&["swarm", "merge", &first, &second, "--json", "all.json"]);
@@ -273,6 +306,7 @@ fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
         ("527737a5/run/cause.toml", ":broadcast"),
         ("e3ea2b69/run/cause.toml", ":broadcast"),
         ("fcd8ce44/run/cause.toml", ":broadcast"),
+        ("a52af363/run/cause.toml", ":broadcast"),
     ] {
         let line = "test --virtual-time --seed 1 --time-limit 4 --rate 20 --experiments 0 --scenario";
         assert_fails_with(folder.path(), line, file);
@@ -291,6 +325,7 @@ fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
         ("527737a5", 2),
         ("e3ea2b69", 2),
         ("fcd8ce44", 2),
+        ("a52af363", 2),
     ] {
         fs::copy(folder.path().join(release).join("corpus"), folder.path().join("corpus"))
             .expect("the folder is writable");
