@@ -1,6 +1,7 @@
 //! Tests the recovery from sequences of faults that random plans hardly ever draw.
 //!
-//! Each sequence is harmful only if it meets the nodes' timers at the right moment, so each test tries a range of times.
+//! Each sequence is harmful only if it meets the nodes' timers at the right moment, so each test tries a range of
+//! times.
 
 use std::time::Duration;
 

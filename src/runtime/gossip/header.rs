@@ -51,16 +51,17 @@ pub(super) struct Ack {
     /// The time since that message arrived.
     pub hold: Duration,
     /// The sender holds the receiver's log below this position.
-    pub have: Position,
+    pub held_end: Position,
     /// The sender knows that the receiver's log is stable below this position.
-    pub stable: Position,
+    pub stable_end: Position,
 }
 
 impl Ack {
     /// The age in the acknowledgment of a sender that has received no message from this incarnation.
     pub(super) const NOTHING_ECHOED: u64 = 0;
 
-    /// Returns when the receiver sent the echoed message, unless nothing is echoed or that time lies in the future.
+    /// Returns when the receiver sent the echoed message. Returns `None` if nothing is echoed, or if that time lies in
+    /// the future, which no correct peer would claim.
     pub(super) fn echoed_time(&self, now: Time) -> Option<Time> {
         let sent_at = Time::from_nanos(self.age.saturating_mul(NANOS_PER_MICRO));
         if self.age == Self::NOTHING_ECHOED || sent_at > now { None } else { Some(sent_at) }
@@ -72,8 +73,8 @@ impl Ack {
         let incarnation = meta.relative(sender_incarnation)?;
         let age = meta.number()?;
         let hold = Duration::from_micros(meta.number()?);
-        let have = position(meta.number()?)?;
-        Some(Self { incarnation, age, hold, have, stable: 0 })
+        let held_end = position(meta.number()?)?;
+        Some(Self { incarnation, age, hold, held_end, stable_end: 0 })
     }
 }
 
@@ -87,14 +88,14 @@ pub(super) struct Schedule {
 }
 
 /// The range of the sender's log that a message covers.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LogRange {
     /// The start of the range. The message assumes that the receiver holds everything before it.
-    pub after: Position,
+    pub start: Position,
     /// The end of the range, exclusive.
     pub end: Position,
     /// All nodes hold the log below this position. Zero if the message carries no stability information.
-    pub stable: Position,
+    pub stable_end: Position,
     /// Whether the range ends early because the remaining operations did not fit.
     pub is_partial: bool,
 }
@@ -103,10 +104,10 @@ impl LogRange {
     /// Reads a range without its stable position, which is in a later part of `meta`.
     #[inline]
     fn unpack(meta: &mut Packed<'_>, is_partial: bool) -> Option<Self> {
-        let after = position(meta.number()?)?;
+        let start = position(meta.number()?)?;
         let length = position(meta.number()?)?;
-        let end = position((after + length).into())?;
-        Some(Self { after, end, stable: 0, is_partial })
+        let end = position((start + length).into())?;
+        Some(Self { start, end, stable_end: 0, is_partial })
     }
 }
 
@@ -127,8 +128,8 @@ pub(super) struct Header {
     /// How long the oldest operation in the message waited at the sender. Absent if the operations have already
     /// been sent directly to all nodes.
     pub waited: Option<Micros>,
-    /// Whether the sender expects an immediate reply.
-    pub wants_reply: bool,
+    /// Whether the message is a ping, which requests an immediate reply.
+    pub is_ping: bool,
     /// Whether the cluster relies on [causal stability](super::stability), as far as the sender knows.
     pub uses_stability: bool,
 }
@@ -161,10 +162,14 @@ impl Header {
 
         // The stable positions are rare, so they are a part of their own, which completes the two parts above.
         if has(HAS_STABLE) {
-            let acknowledged = position(meta.number()?)?;
-            let announced = position(meta.number()?)?;
-            self.ack = self.ack.map(|ack| Ack { stable: acknowledged, ..ack });
-            self.log_range = self.log_range.map(|log_range| LogRange { stable: announced, ..log_range });
+            let acked_stable_end = position(meta.number()?)?;
+            let announced_stable_end = position(meta.number()?)?;
+            if let Some(ack) = &mut self.ack {
+                ack.stable_end = acked_stable_end;
+            }
+            if let Some(log_range) = &mut self.log_range {
+                log_range.stable_end = announced_stable_end;
+            }
         }
 
         if has(HAS_SCHEDULE) {
@@ -178,11 +183,12 @@ impl Header {
         Some(sender_incarnation)
     }
 
-    /// Appends the fields that [`Self::unpack`] reads.
+    /// Appends the fields that [`Self::unpack`] reads: the flags, the sender's `age` in microseconds, and then each
+    /// part that is present.
     fn pack(&self, out: &mut Vec<u8>, sender_incarnation: u64, age: u64) {
-        let acknowledged_stable = self.ack.map_or(0, |ack| ack.stable);
-        let announced_stable = self.log_range.map_or(0, |log_range| log_range.stable);
-        let has_stable = acknowledged_stable > 0 || announced_stable > 0;
+        let acked_stable_end = self.ack.map_or(0, |ack| ack.stable_end);
+        let announced_stable_end = self.log_range.map_or(0, |log_range| log_range.stable_end);
+        let has_stable = acked_stable_end > 0 || announced_stable_end > 0;
 
         let flag_if = |flag: u64, is_set: bool| if is_set { flag } else { 0 };
         let flags = flag_if(HAS_ACK, self.ack.is_some())
@@ -198,15 +204,15 @@ impl Header {
             pack_relative(out, ack.incarnation, sender_incarnation);
             pack(out, ack.age);
             pack(out, micros(ack.hold));
-            pack(out, ack.have.into());
+            pack(out, ack.held_end.into());
         }
-        if let Some(LogRange { after, end, .. }) = self.log_range {
-            pack(out, after.into());
-            pack(out, (end - after).into());
+        if let Some(LogRange { start, end, .. }) = self.log_range {
+            pack(out, start.into());
+            pack(out, (end - start).into());
         }
         if has_stable {
-            pack(out, acknowledged_stable.into());
-            pack(out, announced_stable.into());
+            pack(out, acked_stable_end.into());
+            pack(out, announced_stable_end.into());
         }
         if let Some(Schedule { due_in, period }) = self.schedule {
             pack(out, due_in.0.into());
@@ -217,7 +223,8 @@ impl Header {
         }
     }
 
-    /// Appends the header and ends the message. Moves the `labels` of the message's operations into `meta`.
+    /// Appends the header and ends the message. The common fields are packed into `meta`, followed by the `labels` of
+    /// the message's operations, which are moved there. Each rare field gets a JSON key, and only if it is set.
     pub(super) fn write(&self, message: Line<'_>, incarnation: u64, now: Time, labels: &mut Vec<u8>) {
         // An incarnation is the wall-clock time at which its process started, so the sum is the sender's clock.
         let age = now.as_nanos() / NANOS_PER_MICRO;
@@ -244,7 +251,7 @@ impl Header {
         if let Some(round_trip) = self.round_trip {
             message = message.field("round_trip", round_trip.0);
         }
-        if self.wants_reply {
+        if self.is_ping {
             message = message.field("answer", true);
         }
         message.end();

@@ -125,12 +125,14 @@ impl Display for Decision {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Unacknowledged<'a> {
     pub log: &'a Log,
-    pub acked: &'a Intervals,
+    /// The positions of the operations that the peer is known to hold.
+    pub held: &'a Intervals,
 }
 
 impl Display for Unacknowledged<'_> {
+    /// Lists the oldest [`MAX_LISTED`] operations, and counts the rest.
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let ranges = || self.acked.gaps(0, self.log.end());
+        let ranges = || self.held.gaps(0, self.log.end());
 
         let mut separator = "; unacknowledged: ";
         for position in ranges().flatten().take(MAX_LISTED) {

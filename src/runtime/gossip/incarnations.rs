@@ -1,0 +1,118 @@
+//! Handles restarts: a peer's new incarnation, and this replica's own if its clock is behind an earlier start.
+//!
+//! An incarnation is the wall clock at the start of a process, and replicas ignore the messages of all but a node's
+//! highest incarnation. If a clock was set back, the live process has the lower one. It learns that from the
+//! acknowledgments of its peers, and *renews* itself: it continues as an incarnation above the one that they know.
+
+use std::mem::take;
+
+use super::incident::Incident;
+use super::log::{INCARNATIONS_END, Origin, OriginIndex};
+use super::message::Message;
+use super::peer::Confirmation;
+use super::replica::Replica;
+use super::timing::{Tick, whole_micros};
+use crate::logging;
+use crate::node::{Node, Peer};
+use crate::outbox::Outbox;
+use crate::time::Time;
+
+/// A renewed incarnation exceeds the one that it overtakes by at most this many microseconds. The number is prime, so
+/// that start times a whole number of seconds apart leave different remainders.
+const RENEWAL_SPREAD: u64 = 1_000_003;
+
+/// A replica overtakes only incarnations below this one, so that its new incarnation is valid whatever a message says.
+const OVERTAKABLE_END: u64 = INCARNATIONS_END / 2;
+
+impl Replica {
+    /// Returns the incarnation of this node that a message acknowledges, if that is higher than this replica's.
+    #[inline]
+    pub(super) fn incarnation_to_overtake(&self, message: &Message<'_>) -> Option<u64> {
+        let known_to_sender = message.header.ack?.incarnation;
+        let is_higher = known_to_sender > self.me().incarnation;
+        if is_higher && known_to_sender < OVERTAKABLE_END { Some(known_to_sender) } else { None }
+    }
+
+    /// Continues as an incarnation above `overtaken`. To the peers, this is a restart with a disk: the replica keeps
+    /// its log and what is stable, and forgets everything about them. The caller must start replication again.
+    #[cold]
+    pub(super) fn renew<N: Node<Timer: From<Tick>>>(&mut self, overtaken: u64, out: &mut Outbox<N>) {
+        // Two processes of this node may overtake the same incarnation, and must not choose the same number.
+        let incarnation = overtaken + 1 + self.me().incarnation % RENEWAL_SPREAD;
+        logging::warn!("the clock is behind this node's previous start; continuing as incarnation {incarnation}");
+
+        let log = take(&mut self.log);
+        let mut renewed = Self::new(self.me, incarnation, self.links.len(), self.rounds.max_staleness(), log);
+        renewed.stability = take(&mut self.stability);
+        // The timers that are already set will still fire.
+        renewed.timers = take(&mut self.timers);
+        *self = renewed;
+
+        if self.stability.is_tracked() {
+            // Each incarnation needs a join of its own.
+            self.track_stability(out);
+        } else if self.stability.is_used {
+            self.use_stability(whole_micros(out.now()));
+        }
+    }
+
+    /// Records an incarnation of `node`, learned from any peer, unless it is known or outdated. If it replaces another
+    /// one, the node has restarted, and this replica forgets what it knew about the node's log.
+    pub(super) fn record_incarnation(&mut self, node: Peer, incarnation: u64, now: Time) {
+        let link = &mut self.links[node];
+        if node == self.me || !link.is_new_incarnation(incarnation) {
+            return;
+        }
+
+        if link.incarnation.is_none() {
+            link.incarnation = Some(incarnation);
+            if self.stability.is_used {
+                // The earlier messages did not name this incarnation, so the peer has ignored their operations.
+                link.outbound.rewind();
+            }
+            return;
+        }
+
+        Incident::Restarted.log(node, now);
+        link.restart(incarnation, now);
+        self.forget_source(node);
+        if self.parent == Some(node) {
+            // The new process knows neither this follower nor the old schedule.
+            self.slots = None;
+            self.ping(node, now);
+        }
+    }
+
+    /// Records the origin of operations that are about to be inserted, and returns its index in the log. The origin
+    /// must be a [member](Self::is_member).
+    #[inline]
+    pub(super) fn record_origin(&mut self, origin: Origin, now: Time) -> OriginIndex {
+        let node = Peer::at(origin.node as usize);
+        self.record_incarnation(node, origin.incarnation, now);
+        let origin_index = self.log.intern(origin);
+
+        // The first operation of a lower incarnation casts doubt on the known one, which may be the dead one of the two
+        // if the node's clock was set back.
+        let link = &mut self.links[node];
+        if link.is_old_incarnation(origin.incarnation) && !self.log.has_origin(origin_index) {
+            link.confirmation = Confirmation::Pending { since: now };
+        }
+        origin_index
+    }
+
+    /// Confirms that the sender has run at the same time as this replica, if its message acknowledges this incarnation
+    /// and is recent enough.
+    pub(super) fn try_to_confirm(&mut self, from: Peer, message: &Message<'_>, now: Time) {
+        let Confirmation::Pending { since } = self.links[from].confirmation else { return };
+        let Some(ack) = message.header.ack else { return };
+        if ack.incarnation != self.me().incarnation {
+            return;
+        }
+
+        // An acknowledgment without an echo is still newer than this replica's start, because it names this replica.
+        let sent_after = ack.echoed_time(now).unwrap_or(Time::ZERO);
+        if sent_after >= since {
+            self.links[from].confirmation = Confirmation::Confirmed;
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Inserts the operations of an incoming message into the log, and records which peers hold them.
+
+use super::log::{Copied, Label, Origin, Text};
+use super::message::Message;
+use super::replica::Replica;
+use crate::node::Peer;
+use crate::time::Time;
+
+/// The sender of the operations that are being inserted.
+#[derive(Debug, Clone, Copy)]
+struct Sender {
+    peer: Peer,
+    /// Whether to record that the peer holds these operations, so that they are not sent back to it.
+    is_tracked: bool,
+}
+
+impl Replica {
+    /// Inserts a message's operations into the log. Records that the sender holds them, and so does each peer whose
+    /// digest has listed them.
+    pub(super) fn merge(&mut self, from: Peer, message: &Message<'_>, now: Time) {
+        // A message without a range was sent directly to all nodes. Only neighbors track what its sender holds.
+        let sender = Sender { peer: from, is_tracked: message.header.log_range.is_some() || self.is_neighbor(from) };
+        let first_new = self.log.end();
+        self.insert_operations(sender, message, now);
+        debug_assert!(
+            !self.stability.has_late_operation(&self.log, first_new, message.origin(from)),
+            "no operation of an incarnation arrives after its successor's join is stable"
+        );
+
+        if sender.is_tracked {
+            self.links[from].outbound.held.insert(first_new..self.log.end());
+        }
+        if !self.sources.is_empty() {
+            self.match_sources(first_new, now);
+        }
+    }
+
+    /// Inserts a message's operations into the log. Most messages have only new integers, which are copied in bulk.
+    /// Everything else takes the general path, [`Self::insert_runs`].
+    #[inline]
+    fn insert_operations(&mut self, sender: Sender, message: &Message<'_>, now: Time) {
+        let Some(integers) = message.integers() else {
+            self.insert_runs(sender, message.labels(), message.operations(), now);
+            return;
+        };
+
+        // Copying the list of a retransmission would be wasted work.
+        let held_end = self.links[sender.peer].inbound.held_end;
+        let is_retransmission = message.header.log_range.is_some_and(|log_range| log_range.end <= held_end);
+        if is_retransmission {
+            self.insert_runs(sender, message.labels(), integers, now);
+            return;
+        }
+
+        // The copy stops at an unknown node or a new incarnation, because only the general path handles those.
+        let is_known = |origin: Origin| {
+            self.links.get(origin.node as usize).is_some_and(|link| !link.is_new_incarnation(origin.incarnation))
+        };
+        let copied = self.log.extend(message.labels(), &integers, sender.peer, is_known);
+        if let Copied::Prefix { runs, operations } = copied {
+            self.insert_runs(sender, message.labels().skip(runs), integers.skip(operations), now);
+        }
+    }
+
+    /// Inserts runs one at a time. They may come from new incarnations, or repeat operations that are already in the
+    /// log. Each label identifies the next operations of `operations`.
+    ///
+    /// If the sender is tracked, this records that it holds the repeated operations. The caller records the new ones.
+    #[inline(never)]
+    fn insert_runs(
+        &mut self,
+        sender: Sender,
+        labels: impl Iterator<Item = Label>,
+        mut operations: impl Iterator<Item = impl Text>,
+        now: Time,
+    ) {
+        let mut has_repeats = false;
+        // Skipping an operation means parsing it, so repeated runs are skipped only once a later run needs its text.
+        let mut operations_to_skip = 0;
+        for Label { origin, first, count } in labels {
+            // A correct peer names only nodes of the cluster, so the rest of such a message is not trusted.
+            if !self.is_member(origin) {
+                break;
+            }
+            let origin_index = self.record_origin(origin, now);
+            let numbers = first..first + count;
+
+            if sender.is_tracked && !self.log.is_all_new(origin_index, first) {
+                self.repeated.insert(origin_index, numbers.clone());
+                has_repeats = true;
+            }
+
+            if self.log.held().numbers(origin_index).covers(&numbers) {
+                operations_to_skip += numbers.len();
+            } else {
+                let run = operations.by_ref().skip(operations_to_skip).take(numbers.len());
+                self.log.insert((origin_index, first), Some(sender.peer), run);
+                operations_to_skip = 0;
+            }
+        }
+
+        // One search of the log finds all repeated runs. After a long partition, a message has thousands of them.
+        if has_repeats {
+            self.links[sender.peer].outbound.record_held(&self.repeated, &self.log);
+            self.repeated.clear();
+        }
+    }
+}
