@@ -290,6 +290,16 @@ fn messages_before_init_are_buffered_up_to_a_limit_and_then_dropped() {
 }
 
 #[test]
+fn a_message_before_init_is_kept_exactly_up_to_the_limit() {
+    let ping = |padding: usize| from_client(1, &format!(r#""type":"ping","pad":"{}""#, "x".repeat(padding)));
+    for (length, replies) in [(MAX_EARLY, 2), (MAX_EARLY + 1, 1)] {
+        let mut host = Host::<TestNode>::new();
+        host.deliver(&ping(length - ping(0).len()));
+        assert_eq!(host.deliver(&init("c0", "n0", &["n0"])).len(), replies, "{length} bytes");
+    }
+}
+
+#[test]
 fn an_oversized_line_before_init_does_not_displace_smaller_lines() {
     let mut host = Host::<TestNode>::new();
     host.deliver(&from_client(1, &format!(r#""type":"ping","pad":"{}""#, "x".repeat(MAX_EARLY))));
@@ -392,6 +402,36 @@ fn input_read_after_a_pause_is_timestamped_with_the_previous_poll() {
         assert_eq!(host.deliver(&from_client(2, r#""type":"ping""#)).len(), replies, "after {pause:?}");
         host.advance(MAX_WAIT * 2);
         assert_eq!(kinds(&host.deliver(&from_client(3, r#""type":"ping""#))), [("c9", "ping_ok")]);
+    }
+}
+
+/// Returns a node with a timer that did not wake up for the time `pause`, and has then read a message.
+fn resumed_after(pause: Duration) -> Host<TestNode> {
+    let mut host = Host::<TestNode>::started();
+    host.deliver(&from_client(1, r#""type":"arm","delays_ms":[20000]"#));
+    host.now = host.now + pause;
+    host.deliver(&from_peer(r#""type":"ping""#));
+    host
+}
+
+#[test]
+fn input_counts_as_the_backlog_of_a_suspension_for_exactly_600_ms() {
+    let window = Duration::from_millis(600);
+    for (delay, replies) in [(window, 0), (window + Duration::from_nanos(1), 1)] {
+        let mut host = resumed_after(REPLY_WITHIN);
+        host.advance(delay);
+        assert_eq!(host.deliver(&from_client(2, r#""type":"ping""#)).len(), replies, "after {delay:?}");
+    }
+}
+
+#[test]
+fn a_pause_is_a_suspension_only_if_it_exceeds_twice_the_longest_wait() {
+    for (pause, replies) in [(2 * MAX_WAIT, 1), (2 * MAX_WAIT + Duration::from_nanos(1), 0)] {
+        let mut host = resumed_after(pause);
+        host.advance(Duration::from_millis(1));
+        // The reply is too late only if the request is assumed to have arrived before the pause.
+        host.deliver(&from_client(2, r#""type":"wait","ms":3500"#));
+        assert_eq!(host.advance(REPLY_WITHIN).len(), replies, "after {pause:?}");
     }
 }
 
@@ -504,6 +544,23 @@ fn an_init_over_the_limits_is_rejected_and_a_later_one_accepted() {
     assert!(host.deliver(&init("c0", &long, &[&long])).is_empty(), "a reply would have to contain the oversized ID");
     assert_eq!(host.engine.counters().rejected, 3);
     assert_eq!(kinds(&host.deliver(&init("c0", "n0", &many[..MAX_NODES]))), [("c0", "init_ok")]);
+}
+
+#[test]
+fn a_node_id_is_accepted_exactly_up_to_the_limit_once_it_is_escaped() {
+    let plain = |length: usize| "n".repeat(length);
+    // This ID is the shortest that has `length` bytes when it is escaped.
+    let escaped = |length: usize| r"\u001f".repeat(length / 6) + &plain(length % 6);
+    let shortest_oversized = r"\u001f".repeat(MAX_NODE_ID / 6 + 1);
+
+    for id in [plain(MAX_NODE_ID / 2), plain(MAX_NODE_ID), escaped(MAX_NODE_ID)] {
+        let sent = Host::<TestNode>::new().deliver(&init("c0", &id, &[&id]));
+        assert_eq!(kinds(&sent), [("c0", "init_ok")], "{id}");
+    }
+    for id in [plain(MAX_NODE_ID + 1), escaped(MAX_NODE_ID + 1), shortest_oversized] {
+        let sent = Host::<TestNode>::new().deliver(&init("c0", "n0", &["n0", &id]));
+        assert_eq!(sent[0].code(), Some(12), "{id}");
+    }
 }
 
 #[test]
