@@ -115,4 +115,31 @@ mod tests {
         (0..100).for_each(|_| round_trip.on_sample(Duration::from_secs(60), Time::from_millis(60_000)));
         assert_eq!(round_trip.timeout(), MIN_TIMEOUT);
     }
+
+    /// Returns the estimate after samples in milliseconds, which are taken at different times.
+    fn after(samples: &[u64]) -> RoundTrip {
+        let mut round_trip = RoundTrip::default();
+        for (at, sample) in (0..).zip(samples) {
+            round_trip.on_sample(Duration::from_millis(*sample), Time::from_millis(at));
+        }
+        round_trip
+    }
+
+    #[test]
+    fn the_timeout_follows_the_estimate_exactly_between_its_limits() {
+        let timeouts = [139, 140, 141, 1989, 1990, 1991].map(|sample| after(&[sample]).timeout().as_millis());
+        assert_eq!(timeouts, [150, 150, 151, 1999, 2000, 2000]);
+    }
+
+    #[test]
+    fn a_sample_counts_up_to_three_times_the_estimate_plus_the_slack() {
+        assert!(after(&[100, 309]).smoothed() < after(&[100, 310]).smoothed());
+        assert_eq!(after(&[100, 311]), after(&[100, 310]));
+    }
+
+    #[test]
+    fn only_one_of_the_first_four_samples_replaces_a_higher_estimate() {
+        assert_eq!(after(&[100, 100, 100, 20]).smoothed(), Duration::from_millis(20));
+        assert_eq!(after(&[100, 100, 100, 100, 20]).smoothed(), Duration::from_millis(90));
+    }
 }

@@ -76,4 +76,11 @@ mod tests {
         let expected = format!("@fact at {}:{} agree k = a\\nb\n", caller.file(), caller.line());
         assert_eq!(lines.trim_ascii_start(), expected.as_bytes());
     }
+
+    #[test]
+    fn a_buffer_of_exactly_the_maximum_size_is_full() {
+        let mut lines = vec![0; MAX_FACT_BYTES];
+        append(&mut lines, Location::caller(), &"role leader");
+        assert_eq!(lines.len(), MAX_FACT_BYTES);
+    }
 }

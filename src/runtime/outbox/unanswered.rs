@@ -155,4 +155,13 @@ mod tests {
         requests().skip(MAX_LISTED).for_each(|request| unanswered.remove(&request));
         assert!(unanswered.is_empty());
     }
+
+    #[test]
+    fn only_a_request_beyond_the_list_is_assumed_to_wait_forever() {
+        let too_late = Time::from_nanos(1) + REPLY_WITHIN;
+        for (count, can_be_answered) in [(MAX_LISTED, false), (MAX_LISTED + 1, true)] {
+            let unanswered = deferred((0..count).map(|msg_id| request("c1", msg_id)));
+            assert_eq!(unanswered.can_be_answered(too_late), can_be_answered, "{count} requests");
+        }
+    }
 }

@@ -111,4 +111,19 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn the_first_kind_stops_exactly_at_its_limit_and_the_next_at_its_guaranteed_places() {
+        for (first, limit, next) in
+            [(ClientHandler, MAX_TASKS - 256, PeerHandler), (Background, MAX_TASKS - 1024, PeerBackground)]
+        {
+            let counts = TaskCounts::default();
+            for (kind, total) in [(first, limit), (next, limit + GUARANTEED_PLACES)] {
+                while counts.has_room_for(kind) {
+                    counts.add(kind);
+                }
+                assert_eq!(counts.total(), total, "{kind:?}");
+            }
+        }
+    }
 }

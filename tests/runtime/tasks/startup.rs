@@ -110,6 +110,15 @@ fn a_slow_init_says_once_and_in_time_where_it_waits() {
 }
 
 #[test]
+fn a_slow_init_is_reported_after_exactly_eight_seconds() {
+    let mut host = Host::<Async<Recovering>>::new();
+    host.deliver(&init("c0", "n0", &["n0", "n1", "n2"]));
+    let instant = Duration::from_nanos(1);
+    assert_eq!(logged(|| drop(host.advance((8 * SECOND).saturating_sub(instant)))), [""; 0]);
+    assert_eq!(logged(|| drop(host.advance(instant))).len(), 1);
+}
+
+#[test]
 #[should_panic(expected = "the node could not start: \"the number is missing\" at tests/runtime/tasks/startup.rs")]
 fn an_init_that_fails_says_why() {
     let (mut host, call) = recovering();
