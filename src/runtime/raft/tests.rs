@@ -4,6 +4,7 @@ mod cluster;
 mod economy;
 mod exhaustive;
 mod faults;
+mod limits;
 mod mutants;
 mod placements;
 mod transcripts;

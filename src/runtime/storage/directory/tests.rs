@@ -78,6 +78,39 @@ fn a_snapshot_and_its_records_are_stored_atomically() {
     assert!(why.contains("a file is missing"), "{why}");
 }
 
+/// Makes the log continue at the offset `length` of its segment, without writing that much.
+fn skip_to(storage: &mut Storage, length: u64) {
+    storage.segment.length = length;
+    storage.segment.capacity = length;
+}
+
+#[test]
+fn a_new_segment_begins_only_once_the_current_one_exceeds_its_size() {
+    for (length, segments) in [(SEGMENT, 1), (SEGMENT + 1, 2)] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (mut storage, _) = opened(folder.path());
+        commit(&mut storage, &[b"first"]);
+        skip_to(&mut storage, length);
+        commit(&mut storage, &[b"second"]);
+        assert_eq!(files(folder.path(), "log").len(), segments, "{length} bytes");
+    }
+}
+
+#[test]
+fn only_a_batch_beyond_the_limit_is_refused_as_too_large() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (mut storage, _) = opened(folder.path());
+    // The next segment cannot be created, so an accepted batch fails before its gibibyte is read or written.
+    skip_to(&mut storage, SEGMENT + 1);
+    folder.close().expect("remove the folder");
+
+    let records = vec![0; MAX_BATCH + 1];
+    let at_limit = storage.append_batch(&records[..MAX_BATCH]);
+    assert!(matches!(at_limit, Err(StorageError::Io { .. })), "{at_limit:?}");
+    let beyond = storage.append_batch(&records);
+    assert!(matches!(beyond, Err(StorageError::TooLarge(length)) if length == records.len()), "{beyond:?}");
+}
+
 #[test]
 fn a_second_process_is_refused() {
     let folder = tempfile::tempdir().expect("a folder");
