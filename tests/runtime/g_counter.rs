@@ -6,7 +6,7 @@ use test_support::host::{Host, init, line};
 use test_support::protocol::SentMessage;
 
 use gossip_gloomers::kv::DEFAULT_POLICY;
-use gossip_gloomers::nodes::g_counter::{GCounter, MAX_INTERVAL};
+use gossip_gloomers::nodes::g_counter::{GCounter, MAX_INTERVAL, MAX_WAITING};
 use serde_json::{Value, json};
 
 /// A single g-counter node, and a mock seq-kv that stores only that node's key.
@@ -161,4 +161,30 @@ fn a_delayed_write_from_a_previous_incarnation_is_noticed_without_another_add() 
     let refresh = fixture.host.advance(MAX_INTERVAL);
     fixture.serve(&refresh);
     assert_eq!(fixture.request(r#"{"type":"read","msg_id":2}"#)[0].integer("value"), Some(105));
+}
+
+#[test]
+fn adds_and_reads_each_wait_for_the_first_refresh_exactly_up_to_the_limit() {
+    let mut host = Host::<GCounter>::started();
+    for body in [r#"{"type":"add","delta":1,"msg_id":1}"#, r#"{"type":"read","msg_id":1}"#] {
+        let request = line("c1", "n0", body);
+        assert_eq!(host.deliver(&request.repeat(MAX_WAITING)), [], "{body}");
+        assert_eq!(host.deliver(&request).first().and_then(SentMessage::code), Some(11), "{body}");
+    }
+}
+
+#[test]
+fn the_time_between_quiet_refreshes_grows_with_the_cluster_and_doubles_up_to_the_maximum() {
+    let millisecond = Duration::from_millis(1);
+    let nodes = ["n0", "n1", "n2", "n3", "n4", "n5", "n6"];
+    // The first refresh has found nothing, so the interval has already doubled once.
+    for (node_count, first_interval) in [(3, 2000), (4, 2000), (5, 2500), (6, 3000), (7, 3000)] {
+        let mut fixture = Fixture::among(&nodes[..node_count], Value::Null);
+        for interval in [first_interval * millisecond, MAX_INTERVAL] {
+            assert_eq!(fixture.host.advance(interval.saturating_sub(millisecond)), [], "{node_count} nodes");
+            let refresh = fixture.host.advance(millisecond);
+            assert!(!refresh.is_empty(), "{node_count} nodes do not refresh after {interval:?}");
+            fixture.serve(&refresh);
+        }
+    }
 }

@@ -1,8 +1,9 @@
 //! Tests with values that are individually within the size limit, but together exceed the maximum line length.
 
 use gossip_gloomers::nodes::{Broadcast, Kafka, LinKv, ListAppend, Txn};
-use gossip_gloomers::wire::MAX_LINE;
+use gossip_gloomers::wire::{MAX_LINE, MAX_REPLY};
 use memchr::memmem::{find, find_iter};
+use test_support::host::{Host, line};
 
 use super::is_rejection;
 use super::pair::Pair;
@@ -97,6 +98,27 @@ fn messages_that_exceed_one_poll_are_returned_by_the_next() {
         }
     }
     assert_eq!(seen, 6);
+}
+
+#[test]
+fn a_set_is_read_exactly_up_to_the_limit_of_a_reply() {
+    let mut host = Host::<Broadcast>::started();
+    let mut request = |fields: &str| {
+        host.feed(line("c1", "n0", &format!(r#"{{"msg_id":1,{fields}}}"#)).as_bytes());
+        std::mem::take(host.output())
+    };
+
+    // Each value counts with its quotes and a comma, and `1` takes the last two bytes.
+    for (letter, bytes) in [("a", MAX_REPLY / 4), ("b", MAX_REPLY / 4), ("c", MAX_REPLY / 4), ("d", MAX_REPLY / 4 - 2)]
+    {
+        request(&format!(r#""type":"broadcast","message":"{}""#, letter.repeat(bytes - r#""","#.len())));
+    }
+    for (value, kind) in [(1, r#""type":"read_ok""#), (2, r#""type":"error""#)] {
+        request(&format!(r#""type":"broadcast","message":{value}"#));
+        let reply = request(r#""type":"read""#);
+        let start = String::from_utf8_lossy(&reply[..100]);
+        assert!(start.contains(kind), "{start}");
+    }
 }
 
 #[test]
