@@ -1,6 +1,6 @@
 //! Checks the wheel against a sorted set over millions of random operations.
 
-use super::{MAX_RESCAN, Wheel};
+use super::{LEVELS, MAX_RESCAN, SLOTS, Wheel};
 use crate::time::{Duration, Time};
 use fastrand::Rng;
 use proptest::prelude::*;
@@ -243,5 +243,19 @@ fn a_canceled_deadline_is_reported_only_in_a_crowded_slot_and_only_once() {
         assert_eq!(wheel.deadline(), Some(reported));
         assert_eq!(wheel.pop(canceled), None);
         assert_eq!(wheel.deadline(), Some(remaining));
+    }
+}
+
+#[test]
+fn every_level_spreads_its_deadlines_over_its_slots() {
+    // The top level has only the four bits that the others leave.
+    for level in 0..LEVELS - 1 {
+        let mut wheel = Wheel::new();
+        let slot_width = (SLOTS as u64).pow(u32::try_from(level).expect("there are few levels"));
+        // The deadlines with the digit 0 belong to the lower levels.
+        for digit in 1..SLOTS {
+            wheel.arm(Time::from_nanos(digit as u64 * slot_width), ());
+            assert_eq!(wheel.occupied[level].ilog2() as usize, digit, "level {level}");
+        }
     }
 }
