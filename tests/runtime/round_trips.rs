@@ -5,6 +5,7 @@ mod differential;
 mod limits;
 mod mutation;
 mod reserved;
+mod unusual_types;
 
 use std::cell::RefCell;
 use std::fmt::Debug;

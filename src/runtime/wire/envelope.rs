@@ -122,4 +122,18 @@ mod tests {
             assert_same_as_whole(with_body(&body).as_bytes());
         }
     }
+
+    #[test]
+    fn a_line_is_split_only_if_its_id_is_a_number_that_always_fits_in_64_bits() {
+        let has_usable_id = |id: &str| is_split(&LINE.replace("41", id));
+        assert!(has_usable_id("0") && has_usable_id(&"9".repeat(MAX_ID_DIGITS)));
+        assert!(!has_usable_id("") && !has_usable_id("01") && !has_usable_id(&"1".repeat(MAX_ID_DIGITS + 1)));
+    }
+
+    #[test]
+    fn a_line_that_is_closed_too_early_reads_as_if_parsed_whole() {
+        for length in 0..LINE.len() {
+            assert_same_as_whole(format!("{}}}", &LINE[..length]).as_bytes());
+        }
+    }
 }

@@ -252,3 +252,23 @@ impl<'a> Message<'a> {
         Ok(Self { src, dest, kind: kind.unwrap_or_default(), msg_id, in_reply_to, body, has_unusable_id })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_buffers_are_kept_only_after_a_line_up_to_the_limit() {
+        // A space in the envelope makes the reader parse the line as a whole.
+        for space in ["", " "] {
+            for (len, is_kept) in [(MAX_LINE_FOR_REUSE, true), (MAX_LINE_FOR_REUSE + 1, false)] {
+                let start = format!(r#"{{{space}"src":"c1","dest":"n0","body":{{}}"#);
+                let line = format!("{start}{}}}", " ".repeat(len - start.len() - 1));
+                let mut reader = Reader::default();
+                assert!(reader.read(&mut [line.as_bytes(), &[0; PADDING]].concat(), len, |message| message.is_ok()));
+                assert_eq!(reader.tape.0.capacity() > 0, is_kept, "{len} bytes");
+                assert_eq!(reader.has_left_fast_path(), !space.is_empty());
+            }
+        }
+    }
+}

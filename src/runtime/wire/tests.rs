@@ -93,6 +93,40 @@ fn accessors_return_the_parsed_values() {
 }
 
 #[test]
+fn only_a_boolean_is_read_as_one() {
+    for (text, expected) in [("true", Some(true)), ("false", Some(false)), ("1", None), (r#""true""#, None)] {
+        with_value(text, |value| assert_eq!(value.as_bool(), expected, "{text}"));
+    }
+}
+
+#[test]
+fn numbers_are_read_only_from_an_array_that_has_enough_of_them() {
+    let pair = |text| with_value(text, |value| value.numbers(Json::as_u64));
+    assert_eq!(["[1,2]", "[1,2,3]"].map(pair), [Some([1, 2]); 2]);
+    assert_eq!(["[1]", "[1,-2]", "12"].map(pair), [None; 3]);
+}
+
+#[test]
+fn an_error_code_is_displayed_as_its_name_or_else_its_number() {
+    for (code, name) in [
+        (0, "timeout"),
+        (1, "node-not-found"),
+        (10, "not-supported"),
+        (11, "temporarily-unavailable"),
+        (12, "malformed-request"),
+        (13, "crash"),
+        (14, "abort"),
+        (20, "key-does-not-exist"),
+        (21, "key-already-exists"),
+        (22, "precondition-failed"),
+        (30, "txn-conflict"),
+        (1000, "error 1000"),
+    ] {
+        assert_eq!(super::ErrorCode(code).to_string(), name);
+    }
+}
+
+#[test]
 fn integers_are_exact_and_other_values_are_not_integers() {
     let both = |number: &str| with_value(number, |value| (value.as_i64(), value.as_u64()));
     assert_eq!(both("0"), (Some(0), Some(0)));

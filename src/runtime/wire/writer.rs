@@ -368,4 +368,16 @@ mod tests {
         Line::begin(&mut out, b"{\"dest\":\"", b"n1", "read_ok").field("value", 1).end();
         assert_eq!(out, b"{\"dest\":\"n1\",\"body\":{\"type\":\"read_ok\",\"value\":1}}\n");
     }
+
+    #[test]
+    fn raw_text_is_copied_only_if_it_is_one_value() {
+        let with_raw = |raw: &[u8]| {
+            let mut out = Vec::new();
+            Line::begin(&mut out, b"{\"dest\":\"", b"n1", "put").field("a", Raw(raw)).end();
+            Line::begin(&mut out, b"{\"dest\":\"", b"n1", "put").field_with("a", |out| out.extend(raw)).end();
+            String::from_utf8(out).expect("JSON is UTF-8")
+        };
+        assert_eq!(with_raw(b"[0, 7]"), "{\"dest\":\"n1\",\"body\":{\"type\":\"put\",\"a\":[0, 7]}}\n".repeat(2));
+        assert_eq!(with_raw(b"007"), "");
+    }
 }

@@ -107,6 +107,20 @@ fn a_body_beyond_a_limit_of_the_search_is_left_to_simd_json() {
 }
 
 #[test]
+fn an_integer_is_parsed_here_exactly_up_to_the_limit_on_its_digits() {
+    let body = |digits| format!(r#"{{"a":[{}{}]}}"#, "1,".repeat(MIN_BODY), "9".repeat(digits));
+    assert!(is_parsed_here(&body(MAX_DIGITS)));
+    assert!(!is_parsed_here(&body(MAX_DIGITS + 1)));
+}
+
+#[test]
+fn a_body_that_ends_inside_a_list_reads_as_if_parsed_whole() {
+    for end in ["", "1", "12", "-"] {
+        assert_same_as_whole(&line(&format!(r#"{{"a":[{}{end}"#, "1,".repeat(MIN_BODY))));
+    }
+}
+
+#[test]
 fn odd_elements_and_odd_places_read_as_if_parsed_whole() {
     let integers = random_elements(&mut Rng::new(1));
     let odd_bodies = [r#"{"a":":[@]","b":[]}"#, r#"{"a":"\":[@]","b":[]}"#, r#"{"a":"b"[],"c":[@]}"#, "[@]", ":[@]"];
