@@ -23,6 +23,8 @@ mod input;
 mod nonblocking;
 mod output;
 mod process;
+#[cfg(test)]
+mod tests;
 mod usage;
 
 pub(crate) use process::main_with_setup;

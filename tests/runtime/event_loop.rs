@@ -10,4 +10,5 @@ mod flags;
 mod long_lines;
 #[cfg(target_os = "linux")]
 mod portable;
+mod stderr;
 mod timers;

@@ -126,4 +126,13 @@ mod tests {
         assert_eq!(alarm.timeout(Time::ZERO, || Time::ZERO, poll.registry()), Some(Duration::ZERO));
         assert_eq!(alarm.rings_at, None);
     }
+
+    #[test]
+    fn the_wait_gets_a_timeout_if_the_alarm_cannot_be_set() {
+        let (mut alarm, poll) = start();
+        let (not_a_timer, _) = io::pipe().expect("a pipe is available");
+        alarm.fd = Some(not_a_timer.into());
+        let timeout = alarm.timeout(Time::from_millis(50), || Time::from_millis(20), poll.registry());
+        assert_eq!((timeout, alarm.rings_at), (Some(Duration::from_millis(30)), None));
+    }
 }

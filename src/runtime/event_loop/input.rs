@@ -310,3 +310,75 @@ impl<'fd> Input<'fd> {
         self.end = 0;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::event_loop::tests::Machine;
+    use std::fs::File;
+    use std::os::fd::AsFd;
+
+    /// Returns an input whose buffer has `size` bytes, and holds a partial line at `start..end`.
+    fn with_partial_line(file: &File, size: usize, start: usize, end: usize) -> Input<'_> {
+        let input = Input::open(file.as_fd()).expect("the file is open");
+        Input { buffer: vec![0; size], start, lines_end: start, end, ..input }
+    }
+
+    fn null() -> File {
+        File::open("/dev/null").expect("open /dev/null")
+    }
+
+    #[test]
+    fn the_buffer_is_compacted_or_else_doubled_only_if_less_than_the_minimum_is_free() {
+        let null = null();
+        let last_end = INITIAL_BUFFER - PADDING - MIN_FREE;
+        for (start, end, new_start, new_size) in [
+            (1, last_end, 1, INITIAL_BUFFER),
+            (1, last_end + 1, 0, INITIAL_BUFFER),
+            (0, last_end + 1, 0, 2 * INITIAL_BUFFER),
+        ] {
+            let mut input = with_partial_line(&null, INITIAL_BUFFER, start, end);
+            input.reserve();
+            assert_eq!((input.start, input.buffer.len()), (new_start, new_size), "{start}..{end}");
+        }
+    }
+
+    #[test]
+    fn only_a_buffer_beyond_the_limit_shrinks_and_only_once_it_holds_little() {
+        let null = null();
+        for (size, unhandled, new_size) in [
+            (MAX_RETAINED_BUFFER, 0, MAX_RETAINED_BUFFER),
+            (MAX_RETAINED_BUFFER + 1, MIN_FREE - 1, INITIAL_BUFFER),
+            (MAX_RETAINED_BUFFER + 1, MIN_FREE, MAX_RETAINED_BUFFER + 1),
+        ] {
+            let mut input = with_partial_line(&null, size, size / 2, size / 2 + unhandled);
+            input.feed(&mut Machine::default(), Time::ZERO);
+            assert_eq!((input.buffer.len(), input.unhandled_len()), (new_size, unhandled));
+        }
+    }
+
+    /// On Linux, a read from the master of a pseudoterminal fails with `EIO` once the other end is closed.
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn eio_ends_the_input_of_a_terminal_and_is_an_error_for_a_file() {
+        use rustix::pty::{OpenptFlags, openpt, ptsname, unlockpt};
+
+        let Ok(master) = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC) else {
+            return test_support::skip::skip("the end of a terminal's input", "pseudoterminals");
+        };
+        unlockpt(&master).expect("unlock the terminal");
+        let name = ptsname(&master, Vec::new()).expect("get the terminal's name");
+        let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
+        drop(rustix::fs::open(name, flags, rustix::fs::Mode::empty()).expect("open the other end"));
+        let poll = mio::Poll::new().expect("create a poll");
+
+        let mut terminal = Input::open(master.as_fd()).expect("the terminal is open");
+        terminal.read(poll.registry()).expect("a hangup is not an error");
+        assert!(terminal.has_ended());
+
+        let mut file = Input::open(master.as_fd()).expect("the terminal is open");
+        file.file_type = FileType::RegularFile;
+        let error = file.read(poll.registry()).expect_err("the disk has failed");
+        assert_eq!(Errno::from_io_error(&error), Some(Errno::IO));
+    }
+}

@@ -225,4 +225,12 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn the_fallback_writes_to_a_socket_exactly_up_to_the_size_that_cannot_block() {
+        for (length, written) in [(511, 511), (512, 512), (513, 512)] {
+            let (_from, to) = UnixStream::pair().expect("create a socket pair");
+            assert_eq!(Shared::PollFirst(to.as_fd()).write(&vec![0; length]), Ok(written));
+        }
+    }
 }

@@ -101,3 +101,41 @@ fn is_shared_with_stderr(fd: BorrowedFd<'_>) -> bool {
     }
     fstat(rustix::stdio::stderr()).is_ok_and(|stderr| stderr.st_dev == file.st_dev && stderr.st_ino == file.st_ino)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use mio::Poll;
+    use std::fs::File;
+    use std::os::fd::AsFd;
+
+    fn null() -> File {
+        File::create("/dev/null").expect("open /dev/null")
+    }
+
+    #[test]
+    fn more_memory_is_retained_only_after_a_batch_that_reaches_the_limit() {
+        let poll = Poll::new().expect("create a poll");
+        let null = null();
+        let mut output = Output::open(null.as_fd()).expect("the file is open");
+        for (length, capacity) in [(PENDING_LIMIT - 1, 1 << 20), (PENDING_LIMIT, 4 << 20)] {
+            let mut pending = vec![0; MAX_RETAINED_WHILE_BUSY + 1];
+            pending.truncate(length);
+            output.write(&mut pending, poll.registry()).expect("the write succeeds");
+            assert_eq!((pending.len(), pending.capacity()), (0, capacity));
+        }
+    }
+
+    #[test]
+    fn written_bytes_are_removed_only_once_they_are_more_than_half_of_the_buffer() {
+        let poll = Poll::new().expect("create a poll");
+        let null = null();
+        for (written, rest) in [(3, "abcdef"), (4, "ef")] {
+            let mut output = Output { written, blocked: true, ..Output::open(null.as_fd()).expect("the file is open") };
+            let mut pending = b"abcdef".to_vec();
+            output.write(&mut pending, poll.registry()).expect("nothing is written");
+            assert_eq!(pending, rest.as_bytes());
+            assert_eq!(pending[output.written..], b"abcdef"[written..]);
+        }
+    }
+}

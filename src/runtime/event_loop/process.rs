@@ -212,4 +212,24 @@ mod tests {
             assert_eq!(error.to_string(), argument);
         }
     }
+
+    #[test]
+    fn the_data_directory_is_taken_from_the_arguments_in_both_forms() {
+        for arguments in
+            [&["a", "--data-dir", "x=y", "b"][..], &["a", "--data-dir=x=y", "b"], &["a", "b", "--data-dir", "x=y"]]
+        {
+            let mut arguments: Vec<_> = arguments.iter().map(ToString::to_string).collect();
+            assert_eq!(take_data_dir(&mut arguments).expect("the option has a value").as_deref(), Some("x=y"));
+            assert_eq!(arguments, ["a", "b"]);
+        }
+    }
+
+    #[test]
+    fn a_missing_or_empty_data_directory_is_refused() {
+        for arguments in [&["--data-dir"][..], &["--data-dir="], &["--data-dir", ""]] {
+            let arguments = arguments.iter().map(ToString::to_string).collect();
+            let error = run::<OwnParser>(arguments, |_| {}).expect_err("the option has no value");
+            assert!(error.to_string().starts_with("--data-dir needs a directory"), "{error}");
+        }
+    }
 }

@@ -70,6 +70,29 @@ fn a_killed_process_leaves_stdin_and_stdout_blocking() {
     assert!(is_blocking(input) && is_blocking(output));
 }
 
+/// On Linux, the signals interrupt the poll.
+#[test]
+fn a_suspended_process_continues_when_it_is_resumed() {
+    use rustix::process::{Pid, Signal, kill_process};
+
+    let mut command = node();
+    command.env(AS_NODE, BUSY).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut child = command.spawn().expect("run the child process");
+    let mut to = child.stdin.take().expect("a pipe is available");
+    let mut lines = BufReader::new(child.stdout.take().expect("a pipe is available")).lines();
+    for _ in 0..10 {
+        to.write_all(b"line\n").expect("write to the event loop");
+        assert!(lines.any(|line| line.expect("the read succeeds") == "line"));
+        for signal in [Signal::STOP, Signal::CONT] {
+            // The pause only makes it likely that the signal finds the node waiting.
+            std::thread::sleep(std::time::Duration::from_millis(1));
+            kill_process(Pid::from_child(&child), signal).expect("signal the child process");
+        }
+    }
+    drop(to);
+    assert!(exit(child).success());
+}
+
 #[test]
 fn logging_to_the_same_pipe_as_stdout_neither_panics_nor_splits_a_line() {
     const LINES: usize = 5_000;

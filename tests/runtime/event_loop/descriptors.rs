@@ -191,6 +191,34 @@ fn a_terminal_hangup_ends_the_event_loop() {
     served.finish();
 }
 
+/// Linux reports the hangup to the master as `EIO`.
+#[test]
+#[cfg(target_os = "linux")]
+fn the_input_from_the_master_of_a_pseudoterminal_ends_when_the_other_end_is_closed() {
+    for echo in [Echo::default(), Echo::ticking(1)] {
+        let Some((master, mut other_end)) = terminal() else { return };
+        other_end.write_all(b"last").expect("write to the terminal");
+        drop(other_end);
+        let (from, output) = pipe();
+        serve(master, output, echo).finish();
+        assert_eq!(read_all(from), b"last\n");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_failed_read_is_an_error() {
+    for echo in [Echo::default(), Echo::ticking(1)] {
+        // Closing a socket that has unread data resets the connection.
+        let (ours, mut theirs) = UnixStream::pair().expect("create a socket pair");
+        theirs.write_all(b"unread").expect("write to the socket");
+        drop(ours);
+        let (_from, output) = pipe();
+        let (served, _) = serve(theirs, output, echo).join();
+        assert_eq!(served.map_err(|error| error.kind()), Err(io::ErrorKind::ConnectionReset));
+    }
+}
+
 #[test]
 fn lines_are_echoed_while_input_stays_open() {
     for echo in [Echo::default(), Echo::ticking(1000)] {
