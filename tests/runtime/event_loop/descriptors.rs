@@ -4,11 +4,11 @@ use test_support::skip::skip;
 
 use crate::event_loop::echo::{Echo, assert_same, numbered_lines, read_all, serve, write_all};
 use proptest::prelude::*;
+use rustix::fs::{Mode, OFlags};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, Write};
 use std::os::fd::OwnedFd;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
 use std::thread;
 
@@ -144,9 +144,10 @@ pub(super) fn terminal() -> Option<(File, File)> {
     grantpt(&ours).expect("grant access to the terminal");
     unlockpt(&ours).expect("unlock the terminal");
     let name = ptsname(&ours, Vec::new()).expect("get the terminal's name");
-    let theirs = std::ffi::OsStr::from_bytes(name.as_bytes());
-    let theirs = File::options().read(true).write(true).open(theirs).expect("open a pseudoterminal");
-    Some((File::from(ours), theirs))
+    // Without `NOCTTY`, a test program that leads a session would adopt the terminal, and be killed by its hangup.
+    let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let theirs = rustix::fs::open(name, flags, Mode::empty()).expect("open a pseudoterminal");
+    Some((File::from(ours), File::from(theirs)))
 }
 
 #[test]
