@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use gossip_gloomers::gossip::Settings;
-use gossip_gloomers::nodes::Broadcast;
+use gossip_gloomers::nodes::{Broadcast, Kafka};
 use serde_json::json;
 use test_support::rng::Rng;
 
@@ -140,5 +140,33 @@ fn an_idle_node_gets_operations_through_a_third_node_while_its_link_to_the_hub_s
         let cut = block(3, |from, to| from + to == 1);
         let actions = vec![(3000, Append(1)), (4000, cut), (4500, Append(1)), (write, Append(0))];
         assert!(converges(cluster(3, ms(100), DEFAULT), actions, RECOVERY), "the hub writes at {write} ms");
+    }
+}
+
+/// The restarted hub sends the operations on its disk, which come from its earlier incarnation. If that made the
+/// followers doubt the present one, each link would need further round trips.
+#[test]
+fn a_slow_kafka_cluster_recovers_before_the_final_reads_if_the_hub_restarts_before_its_first_round_has_arrived() {
+    const NODES: usize = 3;
+    let send = json!({"type": "send", "key": "k", "msg": 7});
+    for restart in (1000..2000).step_by(100) {
+        let mut cluster = NodeCluster::<Kafka>::with_disks(NODES, ms(1000), DEFAULT, Rng::new(1));
+        cluster.min_latency = ms(1000);
+        for node in 0..NODES {
+            cluster.send(node, send.clone());
+        }
+        cluster.advance(ms(restart));
+        cluster.restart(0);
+        cluster.send(0, send.clone());
+
+        cluster.advance(RECOVERY);
+        for node in 0..NODES {
+            let reply = cluster.request(node, json!({"type": "poll", "offsets": {"k": 0}}));
+            assert_eq!(
+                reply["msgs"]["k"].as_array().map(Vec::len),
+                Some(NODES + 1),
+                "the hub restarts at {restart} ms"
+            );
+        }
     }
 }

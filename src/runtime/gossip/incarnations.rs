@@ -83,18 +83,20 @@ impl Replica {
         }
     }
 
-    /// Records the origin of operations that are about to be inserted, and returns its index in the log. The origin
-    /// must be a [member](Self::is_member).
+    /// Records the origin of operations that `from` has sent, before they are inserted. Returns the origin's index in
+    /// the log. The origin must be a [member](Self::is_member).
     #[inline]
-    pub(super) fn record_origin(&mut self, origin: Origin, now: Time) -> OriginIndex {
+    pub(super) fn record_origin(&mut self, origin: Origin, from: Peer, now: Time) -> OriginIndex {
         let node = Peer::at(origin.node as usize);
         self.record_incarnation(node, origin.incarnation, now);
         let origin_index = self.log.intern(origin);
 
-        // The first operation of a lower incarnation casts doubt on the known one, which may be the dead one of the two
-        // if the node's clock was set back.
+        // A lower incarnation is the live one if the node's clock was set back, so its first operation puts the known
+        // one in doubt. But a process that sends such an operation itself has run after the process that created it.
         let link = &mut self.links[node];
-        if link.is_old_incarnation(origin.incarnation) && !self.log.has_origin(origin_index) {
+        let reveals_lower_incarnation =
+            link.is_old_incarnation(origin.incarnation) && !self.log.has_origin(origin_index);
+        if reveals_lower_incarnation && node != from {
             link.confirmation = Confirmation::Pending { since: now };
         }
         origin_index

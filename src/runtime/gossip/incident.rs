@@ -28,7 +28,7 @@ pub(super) enum Incident<'a> {
     Suspected,
     TrustedAgain(Unacknowledged<'a>),
     Restarted,
-    /// The peer has not heard from this incarnation, and the cluster uses stability.
+    /// The cluster uses stability, and the peer is not [confirmed](super::peer::Confirmation).
     Unconfirmed,
     /// The peer's digest lists operations that this replica is missing.
     DigestHasMore,
@@ -53,7 +53,9 @@ impl Display for Incident<'_> {
             Self::Suspected => write!(f, "is suspected, because it has stopped acknowledging messages"),
             Self::TrustedAgain(operations) => write!(f, "is reachable{operations}"),
             Self::Restarted => write!(f, "has restarted"),
-            Self::Unconfirmed => write!(f, "has not heard from this process yet, so its operations must wait"),
+            Self::Unconfirmed => {
+                write!(f, "has not heard from this process recently enough, so its operations must wait")
+            }
             Self::DigestHasMore => write!(f, "sent a digest with operations that this node is missing"),
             Self::DigestLacks(operations) => write!(f, "sent a digest that lacks operations{operations}"),
         }

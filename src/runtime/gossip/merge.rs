@@ -82,7 +82,7 @@ impl Replica {
             if !self.is_member(origin) {
                 break;
             }
-            let origin_index = self.record_origin(origin, now);
+            let origin_index = self.record_origin(origin, sender.peer, now);
             let numbers = first..first + count;
 
             if sender.is_tracked && !self.log.is_all_new(origin_index, first) {
