@@ -141,8 +141,10 @@ impl Header {
         if log_range.is_partial { None } else { Some(log_range.end) }
     }
 
-    /// Reads the fields in `meta` that precede the labels, and returns the sender's incarnation, or `None` if `meta` is
-    /// invalid. `at` and `is_partial` are the message's JSON fields of those names.
+    /// Completes this header with the fields in `meta` that precede the labels, and returns the sender's incarnation.
+    /// `at` and `is_partial` are the message's JSON fields of those names.
+    ///
+    /// Returns `None` if `meta` is invalid. The header is then only partly filled, and must be discarded.
     pub(super) fn unpack(&mut self, meta: &mut Packed<'_>, at: u64, is_partial: bool) -> Option<u64> {
         let flags = meta.number()?;
         let has = |flag: u64| flags & flag != 0;
@@ -227,11 +229,12 @@ impl Header {
     /// the message's operations, which are moved there. Each rare field gets a JSON key, and only if it is set.
     pub(super) fn write(&self, message: Line<'_>, incarnation: u64, now: Time, labels: &mut Vec<u8>) {
         // An incarnation is the wall-clock time at which its process started, so the sum is the sender's clock.
-        let age = now.as_nanos() / NANOS_PER_MICRO;
-        let mut message = message.field_unchecked("at", |out| write_int(out, incarnation + age));
+        let age_micros = now.as_nanos() / NANOS_PER_MICRO;
+        let mut message = message.field_unchecked("at", |out| write_int(out, incarnation + age_micros));
         message = message.field_unchecked("meta", |out| {
             out.push(b'"');
-            self.pack(out, incarnation, age);
+            // Packed numbers need no escapes.
+            self.pack(out, incarnation, age_micros);
             out.append(labels);
             out.push(b'"');
         });
@@ -243,6 +246,7 @@ impl Header {
             message = message.field("partial", true);
         }
         if let Some(Route { hub, beat, hops }) = self.route {
+            // A route is named after the hub that it leads to.
             message = message.field("hub", (hub.index(), beat, hops));
         }
         if self.mode == Mode::Direct {
@@ -252,6 +256,7 @@ impl Header {
             message = message.field("round_trip", round_trip.0);
         }
         if self.is_ping {
+            // A ping asks the receiver to answer at once.
             message = message.field("answer", true);
         }
         message.end();

@@ -7,7 +7,7 @@
 use std::mem::take;
 
 use super::incident::Incident;
-use super::log::{INCARNATIONS_END, Origin, OriginIndex};
+use super::log::{INCARNATIONS_END, Origin};
 use super::message::Message;
 use super::peer::Confirmation;
 use super::replica::Replica;
@@ -37,8 +37,10 @@ impl Replica {
     /// its log and what is stable, and forgets everything about them. The caller must start replication again.
     #[cold]
     pub(super) fn renew<N: Node<Timer: From<Tick>>>(&mut self, overtaken: u64, out: &mut Outbox<N>) {
-        // Two processes of this node may overtake the same incarnation, and must not choose the same number.
-        let incarnation = overtaken + 1 + self.me().incarnation % RENEWAL_SPREAD;
+        // Two processes of this node may overtake the same incarnation. A step that depends on the start time makes it
+        // very unlikely that they choose the same number.
+        let step = 1 + (self.me().incarnation % RENEWAL_SPREAD);
+        let incarnation = overtaken + step;
         logging::warn!("the clock is behind this node's previous start; continuing as incarnation {incarnation}");
 
         let log = take(&mut self.log);
@@ -49,9 +51,10 @@ impl Replica {
         *self = renewed;
 
         if self.stability.is_tracked() {
-            // Each incarnation needs a join of its own.
+            // This node takes part in stability, so its new incarnation needs a join of its own.
             self.track_stability(out);
         } else if self.stability.is_used {
+            // Only other nodes track stability so far, but that already rules out direct mode.
             self.use_stability(whole_micros(out.now()));
         }
     }
@@ -83,23 +86,17 @@ impl Replica {
         }
     }
 
-    /// Records the origin of operations that `from` has sent, before they are inserted. Returns the origin's index in
-    /// the log. The origin must be a [member](Self::is_member).
-    #[inline]
-    pub(super) fn record_origin(&mut self, origin: Origin, from: Peer, now: Time) -> OriginIndex {
+    /// Called when `from` delivers the first operation of `origin`. If this replica knows a higher incarnation of that
+    /// node, it demands a new confirmation of it, because the higher one is the dead one if the clock was set back.
+    pub(super) fn on_first_operation_of(&mut self, origin: Origin, from: Peer, now: Time) {
         let node = Peer::at(origin.node as usize);
-        self.record_incarnation(node, origin.incarnation, now);
-        let origin_index = self.log.intern(origin);
-
-        // A lower incarnation is the live one if the node's clock was set back, so its first operation puts the known
-        // one in doubt. But a process that sends such an operation itself has run after the process that created it.
-        let link = &mut self.links[node];
-        let reveals_lower_incarnation =
-            link.is_old_incarnation(origin.incarnation) && !self.log.has_origin(origin_index);
-        if reveals_lower_incarnation && node != from {
-            link.confirmation = Confirmation::Pending { since: now };
+        // The known incarnation has sent the operation itself, so it must have run after the one that created it.
+        if node == from {
+            return;
         }
-        origin_index
+        if self.links[node].is_old_incarnation(origin.incarnation) {
+            self.links[node].confirmation = Confirmation::Pending { since: now };
+        }
     }
 
     /// Confirms that the sender has run at the same time as this replica, if its message acknowledges this incarnation

@@ -39,18 +39,23 @@ pub(super) fn is_integer(text: &[u8]) -> bool {
     integer_length(text) == Some(text.len())
 }
 
-/// The text of a list after its opening bracket. As an iterator, it yields the elements up to the first invalid one.
+/// An iterator over the text of each element of a list.
 #[derive(Debug, Clone)]
-pub(super) struct Integers<'a>(pub &'a [u8]);
+pub(super) struct Integers<'a> {
+    /// The rest of the list. At first, this is everything after the opening bracket.
+    pub unread: &'a [u8],
+}
 
 impl<'a> Iterator for Integers<'a> {
     type Item = &'a [u8];
 
+    /// Returns the next element. The iteration ends at anything but an integer that is followed by a comma or by the
+    /// final bracket.
     #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
-        let (integer, rest) = self.0.split_at(integer_length(self.0)?);
-        self.0 = match rest {
-            [b',', rest @ ..] => rest,
+        let (integer, after_integer) = self.unread.split_at(integer_length(self.unread)?);
+        self.unread = match after_integer {
+            [b',', later_elements @ ..] => later_elements,
             [b']'] => &[],
             _ => return None,
         };
@@ -76,9 +81,9 @@ mod tests {
         let longest = "9".repeat(MAX_DIGITS);
         for invalid in ["", "07", "-1", "1.5", "1e3", " 1", "1]", "\"a\"", &format!("{longest}9")] {
             let list = format!("0,{longest},{invalid},3]");
-            assert!(Integers(list.as_bytes()).eq([b"0", longest.as_bytes()]), "{list}");
+            assert!(Integers { unread: list.as_bytes() }.eq([b"0", longest.as_bytes()]), "{list}");
             assert!(!is_integer(invalid.as_bytes()), "{invalid}");
         }
-        assert!(Integers(b"10,3]").eq([&b"10"[..], b"3"]));
+        assert!(Integers { unread: b"10,3]" }.eq([&b"10"[..], b"3"]));
     }
 }

@@ -20,29 +20,33 @@ impl Replica {
 
     /// Returns whether this replica has work to do for `peer`, but no deadline that will do it. This must never be the
     /// case between two events, or an operation would wait until the peer happens to send something. An audit does not
-    /// count as such a deadline, because it can be 12 s away.
+    /// count as such a deadline, because it comes too rarely.
     pub(super) fn is_neglected(&self, peer: Peer) -> bool {
-        let has_round = self.deadlines.is_set(Event::Round);
         if self.must_contact(peer) {
-            return !has_round;
+            !self.deadlines.is_set(Event::Round)
+        } else if self.is_neighbor(peer) {
+            self.has_work_for(peer) && !self.has_deadline_for(peer) && !self.will_update_in_round(peer)
+        } else {
+            // Other nodes are responsible for this peer.
+            false
         }
-        // Any other peer that is not a neighbor gets its operations from other nodes.
-        if !self.is_neighbor(peer) {
+    }
+
+    /// Returns whether there is something to send to `neighbor`, an acknowledgment to wait for, or a suspicion to act
+    /// on.
+    fn has_work_for(&self, neighbor: Peer) -> bool {
+        let link = &self.links[neighbor];
+        self.needs_update(neighbor) || link.outbound.awaits_ack() || !link.is_trusted()
+    }
+
+    /// Returns whether `neighbor` is a follower that needs an update, and a round is certain to bring it.
+    fn will_update_in_round(&self, neighbor: Peer) -> bool {
+        if !self.is_follower(neighbor) || !self.needs_update(neighbor) {
             return false;
         }
-        if self.has_deadline_for(peer) {
-            return false;
-        }
-
-        if self.is_follower(peer) && self.needs_update(peer) {
-            // A replica that has a parent starts a round when it hears from that parent, or when it chooses another.
-            let awaits_parent = self.parent.is_some_and(|parent| self.has_deadline_for(parent));
-            return !has_round && !awaits_parent;
-        }
-
-        // The neighbor has no deadline, so there must be nothing to send, to wait for or to replace.
-        let link = &self.links[peer];
-        self.needs_update(peer) || link.outbound.awaits_ack() || !link.is_trusted()
+        // A replica that has a parent starts a round when it hears from that parent, or when it chooses another.
+        let awaits_parent = self.parent.is_some_and(|parent| self.has_deadline_for(parent));
+        self.deadlines.is_set(Event::Round) || awaits_parent
     }
 
     /// Returns whether a deadline will send to `neighbor`, time it out, or replace it if it is a suspected parent.

@@ -14,6 +14,25 @@ struct Sender {
     is_tracked: bool,
 }
 
+/// The operations of a message, which are read run by run. Skipping an operation means parsing it, so that is put off
+/// until a later run is needed.
+struct RunTexts<I> {
+    operations: I,
+    /// The number of operations at the front of `operations` that belong to skipped runs.
+    skipped: usize,
+}
+
+impl<I: Iterator> RunTexts<I> {
+    const fn skip_run(&mut self, count: usize) {
+        self.skipped += count;
+    }
+
+    fn take_run(&mut self, count: usize) -> impl Iterator<Item = I::Item> {
+        let skipped = std::mem::take(&mut self.skipped);
+        self.operations.by_ref().skip(skipped).take(count)
+    }
+}
+
 impl Replica {
     /// Inserts a message's operations into the log. Records that the sender holds them, and so does each peer whose
     /// digest has listed them.
@@ -56,14 +75,15 @@ impl Replica {
         let is_known = |origin: Origin| {
             self.links.get(origin.node as usize).is_some_and(|link| !link.is_new_incarnation(origin.incarnation))
         };
-        let copied = self.log.extend(message.labels(), &integers, sender.peer, is_known);
+        let copied = self.log.copy_new_runs(message.labels(), &integers, sender.peer, is_known);
         if let Copied::Prefix { runs, operations } = copied {
             self.insert_runs(sender, message.labels().skip(runs), integers.skip(operations), now);
         }
     }
 
     /// Inserts runs one at a time. They may come from new incarnations, or repeat operations that are already in the
-    /// log. Each label identifies the next operations of `operations`.
+    /// log. Each label identifies the next operations of `operations`. A correct peer names only nodes of the cluster,
+    /// so any other label ends the message.
     ///
     /// If the sender is tracked, this records that it holds the repeated operations. The caller records the new ones.
     #[inline(never)]
@@ -71,18 +91,20 @@ impl Replica {
         &mut self,
         sender: Sender,
         labels: impl Iterator<Item = Label>,
-        mut operations: impl Iterator<Item = impl Text>,
+        operations: impl Iterator<Item = impl Text>,
         now: Time,
     ) {
+        let mut texts = RunTexts { operations, skipped: 0 };
         let mut has_repeats = false;
-        // Skipping an operation means parsing it, so repeated runs are skipped only once a later run needs its text.
-        let mut operations_to_skip = 0;
         for Label { origin, first, count } in labels {
-            // A correct peer names only nodes of the cluster, so the rest of such a message is not trusted.
             if !self.is_member(origin) {
                 break;
             }
-            let origin_index = self.record_origin(origin, sender.peer, now);
+            self.record_incarnation(Peer::at(origin.node as usize), origin.incarnation, now);
+            let origin_index = self.log.intern(origin);
+            if !self.log.has_origin(origin_index) {
+                self.on_first_operation_of(origin, sender.peer, now);
+            }
             let numbers = first..first + count;
 
             if sender.is_tracked && !self.log.is_all_new(origin_index, first) {
@@ -91,11 +113,9 @@ impl Replica {
             }
 
             if self.log.held().numbers(origin_index).covers(&numbers) {
-                operations_to_skip += numbers.len();
+                texts.skip_run(numbers.len());
             } else {
-                let run = operations.by_ref().skip(operations_to_skip).take(numbers.len());
-                self.log.insert((origin_index, first), Some(sender.peer), run);
-                operations_to_skip = 0;
+                self.log.insert(origin_index, first, Some(sender.peer), texts.take_run(numbers.len()));
             }
         }
 

@@ -66,6 +66,7 @@ impl Packed<'_> {
     #[expect(clippy::inline_always, reason = "most numbers have one character, which costs less than a call")]
     pub(super) fn number(&mut self) -> Option<u64> {
         let mut number = 0_u64;
+        // The value of the next digit's place. Unlike a shift, multiplying by it cannot panic on an overlong number.
         let mut scale = 1_u64;
         let mut byte = *self.0.split_off_first()?;
         while let Some(digit) = inner_digit(byte) {

@@ -84,9 +84,10 @@ impl Outbound {
         self.is_advanced_by(acked) || ends_wait
     }
 
-    /// Records an acknowledgment. It ends the wait if it covers everything that was sent, and restarts the wait if it
-    /// covers a new part.
+    /// Records an acknowledgment. It ends the wait if it covers all operations that were sent, and restarts the wait if
+    /// it covers a new part. In the first case, a stable position that it does not cover will be sent again.
     pub(super) fn record_ack(&mut self, acked: Acked, now: Time) {
+        // This compares with the old positions, so it comes first.
         let is_advance = self.is_advanced_by(acked);
         self.held.insert(0..acked.held_end);
         self.stable_acked = self.stable_acked.max(acked.stable_end);
@@ -159,7 +160,8 @@ impl Inbound {
         self.latest.is_none_or(|latest| latest.stamp < stamp)
     }
 
-    /// Records that this replica holds a range of the peer's log. A range behind a gap counts once the gap has closed.
+    /// Records that this replica holds a range of the peer's log. A range behind a gap counts once the gap has closed,
+    /// unless [`MAX_EARLY`] others are waiting already.
     pub(super) fn record_range(&mut self, range: Range<Position>) {
         if range.start <= self.held_end {
             self.held_end = self.held_end.max(range.end);

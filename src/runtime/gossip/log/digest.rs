@@ -6,6 +6,10 @@ use std::ops::Range;
 use super::OriginIndex;
 use crate::intervals::Intervals;
 
+/// The sequence numbers of an origin without operations. No operation has the number 0, but with it, the numbers of an
+/// origin without gaps are a single range from 0, which [`Intervals`] stores as one integer.
+const NO_NUMBERS: Intervals = Intervals::below(1);
+
 /// A set of operations, stored as the sequence numbers for each origin index. Each origin's numbers include 0, which no
 /// operation uses.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
@@ -14,7 +18,7 @@ pub struct Digest(Vec<Intervals>);
 impl Digest {
     /// Returns the sequence numbers of one origin.
     pub(in crate::gossip) fn numbers(&self, origin_index: OriginIndex) -> &Intervals {
-        static NONE: Intervals = Intervals::below(1);
+        static NONE: Intervals = NO_NUMBERS;
         self.0.get(origin_index as usize).unwrap_or(&NONE)
     }
 
@@ -24,7 +28,7 @@ impl Digest {
     pub(in crate::gossip) fn insert(&mut self, origin_index: OriginIndex, numbers: Range<u32>) {
         let index = origin_index as usize;
         if self.0.len() <= index {
-            self.0.resize_with(index + 1, || Intervals::below(1));
+            self.0.resize_with(index + 1, || NO_NUMBERS);
         }
         self.0[index].insert(numbers);
     }
@@ -41,7 +45,7 @@ impl Digest {
     /// Removes all operations of an origin.
     pub(in crate::gossip) fn remove_origin(&mut self, origin_index: OriginIndex) {
         if let Some(numbers) = self.0.get_mut(origin_index as usize) {
-            *numbers = Intervals::below(1);
+            *numbers = NO_NUMBERS;
         }
     }
 
@@ -71,7 +75,7 @@ impl Digest {
 
     /// Returns each origin index that has operations, with its sequence numbers.
     pub(in crate::gossip) fn iter(&self) -> impl Iterator<Item = (OriginIndex, &Intervals)> {
-        // An origin without operations has only the number 0.
-        (0..).zip(&self.0).filter(|(_, numbers)| numbers.end() > 1)
+        let has_operations = |numbers: &Intervals| numbers.end() > NO_NUMBERS.end();
+        (0..).zip(&self.0).filter(move |(_, numbers)| has_operations(numbers))
     }
 }

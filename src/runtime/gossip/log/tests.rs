@@ -13,19 +13,17 @@ fn operations_are_found_by_their_numbers() {
     // The index and sequence number of each operation, in log order.
     let order = [(0, 1), (0, 2), (1, 7), (0, 5), (1, 8), (0, 3), (0, 4), (0, 6)];
     for (index, number) in order {
-        log.insert((indices[index], number), None, std::iter::once(&b"7"[..]));
+        log.insert(indices[index], number, None, std::iter::once(&b"7"[..]));
     }
     for (index, start, end) in (0..2).flat_map(|index| (1..9).flat_map(move |a| (a..10).map(move |b| (index, a, b)))) {
-        let mut found: Vec<_> = log.positions(indices[index], start..end).flatten().collect();
-        found.sort_unstable();
         let expected = (0..).zip(order).filter(|(_, (at, number))| *at == index && (start..end).contains(number));
-        assert_eq!(found, expected.map(|(position, _)| position).collect::<Vec<Position>>(), "{index} {start}..{end}");
+        let mut expected: Vec<Position> = expected.map(|(position, _)| position).collect();
 
         let mut set = Digest::default();
         set.insert(indices[index], start..end);
         for lowest in 0..=log.end() {
-            found.retain(|position| *position >= lowest);
-            assert_eq!(log.positions_of(&set, lowest).flatten().collect::<Vec<_>>(), found, "{set:?} from {lowest}");
+            expected.retain(|position| *position >= lowest);
+            assert_eq!(log.positions_of(&set, lowest).flatten().collect::<Vec<_>>(), expected, "{set:?} from {lowest}");
         }
     }
 }
@@ -47,7 +45,7 @@ fn operations_without_effect_are_omitted() {
     let texts =
         |log: &Log| String::from_utf8(log.effective().flatten().copied().collect()).expect("the text is valid JSON");
     assert_eq!(texts(&log), "");
-    log.insert((index, 1), None, ["1", "22", "333", "\"4\""].into_iter().map(str::as_bytes));
+    log.insert(index, 1, None, ["1", "22", "333", "\"4\""].into_iter().map(str::as_bytes));
     assert_eq!(texts(&log), ",1,22,333,\"4\"");
     log.apply(0, |_, number, _| number % 2 == 0);
     assert_eq!(texts(&log), ",22,\"4\"");
