@@ -41,6 +41,7 @@ mod slowest_recovery;
 mod snapshots;
 mod stability;
 mod staleness;
+mod start_costs;
 mod transactions;
 
 use std::time::Duration;
