@@ -22,6 +22,7 @@ mod hubs;
 mod incarnations;
 mod incidents;
 mod late;
+mod limits;
 mod logs;
 mod losses;
 mod memory;
