@@ -136,6 +136,25 @@ fn a_node_that_does_not_respond_is_sent_at_most_a_hundred_kilobytes_a_second() {
     assert!((3_000_000..7_000_000).contains(&sent), "{sent} bytes in a minute");
 }
 
+/// The other follower's operations cause frequent rounds, and the backlog is many times as large as one message.
+#[test]
+fn frequent_rounds_and_a_long_backlog_do_not_change_the_rate_of_sending_to_a_silent_node() {
+    let mut cluster = NodeCluster::<Broadcast>::of(3, Duration::from_millis(10), Rng::new(1));
+    cluster.blocked = [(0, 2), (2, 0), (1, 2), (2, 1)].into();
+    for index in 0..20 {
+        cluster.send(0, json!({"type": "broadcast", "message": format!("{index}{}", "x".repeat(50_000))}));
+    }
+    cluster.advance(Duration::from_secs(15));
+
+    cluster.undelivered.clear();
+    for value in 0..300 {
+        cluster.send(1, json!({"type": "broadcast", "message": value}));
+        cluster.advance(Duration::from_millis(100));
+    }
+    let sent: usize = cluster.undelivered.iter().map(|message| message.to_string().len()).sum();
+    assert!((2_000_000..3_500_000).contains(&sent), "{sent} bytes in 30 s");
+}
+
 #[test]
 fn a_hub_repeats_a_lost_round_that_answers_a_digest() {
     // A follower does not retransmit a digest, with or without operations, so the hub cannot leave the timeout to it.
