@@ -3,8 +3,10 @@
 
 use std::ops::Range;
 
-use super::OriginIndex;
 use crate::intervals::Intervals;
+
+/// The index of an origin in this replica's tables, assigned in the order in which origins are discovered.
+pub type OriginIndex = u32;
 
 /// The sequence numbers of an origin without operations. No operation has the number 0, but with it, the numbers of an
 /// origin without gaps are a single range from 0, which [`Intervals`] stores as one integer.
@@ -17,7 +19,7 @@ pub struct Digest(Vec<Intervals>);
 
 impl Digest {
     /// Returns the sequence numbers of one origin.
-    pub(in crate::gossip) fn numbers(&self, origin_index: OriginIndex) -> &Intervals {
+    pub(super) fn numbers(&self, origin_index: OriginIndex) -> &Intervals {
         static NONE: Intervals = NO_NUMBERS;
         self.0.get(origin_index as usize).unwrap_or(&NONE)
     }
@@ -25,7 +27,7 @@ impl Digest {
     /// Inserts a range of sequence numbers for one origin.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "see `Log::add_run`")]
-    pub(in crate::gossip) fn insert(&mut self, origin_index: OriginIndex, numbers: Range<u32>) {
+    pub(super) fn insert(&mut self, origin_index: OriginIndex, numbers: Range<u32>) {
         let index = origin_index as usize;
         if self.0.len() <= index {
             self.0.resize_with(index + 1, || NO_NUMBERS);
@@ -34,7 +36,7 @@ impl Digest {
     }
 
     /// Inserts all operations in `other`.
-    pub(in crate::gossip) fn merge(&mut self, other: &Self) {
+    pub(super) fn merge(&mut self, other: &Self) {
         for (origin_index, numbers) in other.iter() {
             for range in numbers.ranges() {
                 self.insert(origin_index, range);
@@ -43,14 +45,14 @@ impl Digest {
     }
 
     /// Removes all operations of an origin.
-    pub(in crate::gossip) fn remove_origin(&mut self, origin_index: OriginIndex) {
+    pub(super) fn remove_origin(&mut self, origin_index: OriginIndex) {
         if let Some(numbers) = self.0.get_mut(origin_index as usize) {
             *numbers = NO_NUMBERS;
         }
     }
 
     /// Removes all operations, and keeps the memory.
-    pub(in crate::gossip) fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         for numbers in &mut self.0 {
             numbers.reset_to_below(1);
         }
@@ -63,7 +65,7 @@ impl Digest {
     }
 
     /// Returns whether this set contains every operation in `other`.
-    pub(in crate::gossip) fn includes(&self, other: &Self) -> bool {
+    pub(super) fn includes(&self, other: &Self) -> bool {
         for (origin_index, other_numbers) in other.iter() {
             let own_numbers = self.numbers(origin_index);
             if !other_numbers.ranges().all(|range| own_numbers.covers(&range)) {
@@ -74,7 +76,7 @@ impl Digest {
     }
 
     /// Returns each origin index that has operations, with its sequence numbers.
-    pub(in crate::gossip) fn iter(&self) -> impl Iterator<Item = (OriginIndex, &Intervals)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (OriginIndex, &Intervals)> {
         let has_operations = |numbers: &Intervals| numbers.end() > NO_NUMBERS.end();
         (0..).zip(&self.0).filter(move |(_, numbers)| has_operations(numbers))
     }
