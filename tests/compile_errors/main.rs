@@ -3,7 +3,7 @@
 //!
 //! The wording differs between compiler versions, so the test is skipped unless the compiler is [`COMPILER`]. The
 //! programs are built against a separate copy of the library, so even `cargo test --workspace` leaves them out. Run
-//! `cargo test --package mistakes --features trybuild`, with `TRYBUILD=overwrite` to update the expected errors.
+//! `cargo test --package compile-errors --features trybuild`, with `TRYBUILD=overwrite` to update the expected errors.
 
 use std::process::Command;
 
