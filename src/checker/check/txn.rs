@@ -73,27 +73,18 @@ pub fn model_names() -> Vec<&'static str> {
 /// # Errors
 /// Fails if a model is unknown, or if the history contains anything other than reads and appends of unique elements.
 pub fn check_append(history: &History, models: &[String], budget: &SearchBudget) -> Result<TxnReport, CheckError> {
-    check(history, TxnWorkload::Append, &options_with(models, budget))
+    let options =
+        CheckerOptions { consistency_models: models.to_vec(), budget: budget.clone(), ..CheckerOptions::default() };
+    check(history, TxnWorkload::Append, &options)
 }
 
-/// Checks a read-write register history under both Maelstrom's rules and the extended rules.
+/// Checks a read-write register history under both Maelstrom's rules and the extended rules. The extended rules also
+/// use what the `options` say about the test.
 ///
 /// # Errors
 /// Fails if a model is unknown, or if the history contains anything other than reads and writes of unique values.
-pub fn check_register(history: &History, models: &[String], budget: &SearchBudget) -> Result<TxnReport, CheckError> {
-    check(history, TxnWorkload::Register, &options_with(models, budget))
-}
-
-/// Like [`check_register`], but also uses what the `options` say about the test.
-///
-/// # Errors
-/// Fails where [`check_register`] does.
-pub fn check_register_with(history: &History, options: &CheckerOptions) -> Result<TxnReport, CheckError> {
+pub fn check_register(history: &History, options: &CheckerOptions) -> Result<TxnReport, CheckError> {
     check(history, TxnWorkload::Register, options)
-}
-
-fn options_with(models: &[String], budget: &SearchBudget) -> CheckerOptions {
-    CheckerOptions { consistency_models: models.to_vec(), budget: budget.clone(), ..CheckerOptions::default() }
 }
 
 /// Checks a history under Maelstrom's rules and under the extended rules.

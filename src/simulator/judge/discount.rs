@@ -177,7 +177,7 @@ fn kills(history: &History) -> Vec<RecordedKill> {
 mod tests {
     use OpKind::{Info, Invoke, Ok};
     use gossip_gloomers_checker::check::txn::check_register;
-    use gossip_gloomers_checker::check::{CheckReport as _, SearchBudget, Verdict};
+    use gossip_gloomers_checker::check::{CheckReport as _, CheckerOptions, Verdict};
 
     use super::*;
 
@@ -261,9 +261,9 @@ mod tests {
         let history: History = lines.iter().enumerate().map(line).collect::<String>().parse().expect("a history");
         let options = TestConfig { nodes: TestConfig::numbered_nodes(2), concurrency: 4, ..TestConfig::default() };
         let extended = |history: &History| {
-            let result =
-                check_register(history, &["read-uncommitted".to_owned()], &SearchBudget::Steps).expect("judged");
-            result.extended_verdict()
+            let options =
+                CheckerOptions { consistency_models: vec!["read-uncommitted".to_owned()], ..CheckerOptions::default() };
+            check_register(history, &options).expect("judged").extended_verdict()
         };
         assert_eq!(extended(&history), Some(Verdict::False), "reading 1 after 2 is a G0 anomaly");
         assert_eq!(extended(&discounted(&history, Layout::of(&options))), Some(Verdict::True));

@@ -49,7 +49,7 @@ pub(super) const TXN_RW_REGISTER: Descriptor = Descriptor {
     }),
     operations: ":txn with a list of [:r key value] and [:w key value]",
     owns: |op| predicates::is_txn(op, "w", is_anything),
-    check: |history, options| Ok(Box::new(txn::check_register_with(history, options)?)),
+    check: |history, options| Ok(Box::new(txn::check_register(history, options)?)),
     data: Data::Versions,
     bodies: BODIES,
     node: Some(&program::TXN),

@@ -15,7 +15,7 @@ use rand::RngExt as _;
 use super::generate::{Rng, generate};
 use super::{Agreement, CheckReport as _, Verdict, run_differential};
 use crate::check::txn::{TxnReport, check_append, check_register};
-use crate::check::{CheckError, SearchBudget};
+use crate::check::{CheckError, CheckerOptions, SearchBudget};
 use crate::history::History;
 use database::{Database, Datatype, Txn, encode_mops, transactions};
 use naive::{AckedMop, MODELS, Model, Naive, OracleHistory};
@@ -24,7 +24,9 @@ fn check(history: &History, datatype: Datatype, model: &str) -> Result<TxnReport
     let models = [model.to_owned()];
     match datatype {
         Datatype::List => check_append(history, &models, &SearchBudget::default()),
-        Datatype::Register => check_register(history, &models, &SearchBudget::default()),
+        Datatype::Register => {
+            check_register(history, &CheckerOptions { consistency_models: models.into(), ..CheckerOptions::default() })
+        }
     }
 }
 

@@ -11,6 +11,13 @@ use crate::check::testing::lines_of;
 
 type Checker = fn(&History, &[String], &SearchBudget) -> Result<TxnReport, CheckError>;
 
+/// [`check_register`] as a [`Checker`], for a test about which nothing else is known.
+fn register_checker(history: &History, models: &[String], budget: &SearchBudget) -> Result<TxnReport, CheckError> {
+    let options =
+        CheckerOptions { consistency_models: models.to_vec(), budget: budget.clone(), ..CheckerOptions::default() };
+    check_register(history, &options)
+}
+
 /// Returns the history lines for transactions that run serially. Each is written as `process outcome value`.
 fn serial(transactions: &[&str]) -> Vec<String> {
     transactions.iter().flat_map(|transaction| [begun(transaction), ended(transaction)]).collect()

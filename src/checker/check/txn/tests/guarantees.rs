@@ -19,8 +19,8 @@ fn assert_needs(transactions: &[&str], anomaly: &str, [model, weaker]: [&str; 2]
     };
     let registers: Vec<_> = transactions.iter().map(of_registers).collect();
     let registers: Vec<_> = registers.iter().map(String::as_str).collect();
-    assert_eq!(found(check_register, &registers, model), [anomaly], "registers, {model}");
-    assert_eq!(found(check_register, &registers, weaker), [""; 0], "registers, {weaker}");
+    assert_eq!(found(register_checker, &registers, model), [anomaly], "registers, {model}");
+    assert_eq!(found(register_checker, &registers, weaker), [""; 0], "registers, {weaker}");
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn the_reads_of_a_process_are_monotonic() {
     let back = ["0 ok [[:append 7 1]]", "0 ok [[:append 7 2]]", "1 ok [[:r 7 [1 2]]]", "1 ok [[:r 7 [1]]]"];
     assert_needs(&back, "nonmonotonic-read", ["monotonic-reads", "read-your-writes"]);
     let again = ["0 ok [[:w 7 1]]", "1 ok [[:w 7 2]]", "2 ok [[:r 7 1]]", "2 ok [[:r 7 2]]", "2 ok [[:r 7 1]]"];
-    assert_eq!(found(check_register, &again, "monotonic-reads"), ["nonmonotonic-read"]);
+    assert_eq!(found(register_checker, &again, "monotonic-reads"), ["nonmonotonic-read"]);
 }
 
 #[test]
@@ -84,8 +84,8 @@ fn sequential_lists_have_one_order() {
 #[test]
 fn a_register_to_which_nil_was_written_may_be_read_as_nil() {
     let cleared = ["0 ok [[:w 7 1]]", "1 ok [[:w 7 nil]]", "0 ok [[:r 7 nil]]"];
-    assert_eq!(found(check_register, &cleared, "read-your-writes"), [""; 0]);
-    let report = try_check(check_register, &serial(&cleared), "read-your-writes").expect("well formed");
+    assert_eq!(found(register_checker, &cleared, "read-your-writes"), [""; 0]);
+    let report = try_check(register_checker, &serial(&cleared), "read-your-writes").expect("well formed");
     assert!(report.caveats().contains(&Caveat::AmbiguousKeys(vec!["7".to_owned()])));
 }
 
@@ -93,7 +93,7 @@ fn a_register_to_which_nil_was_written_may_be_read_as_nil() {
 fn a_read_of_nil_and_then_of_a_value_is_an_internal_anomaly_that_maelstrom_misses() {
     let lists = ["1 ok [[:append 7 1]]", "0 ok [[:r 7 nil] [:r 7 [1]]]"];
     let registers = ["1 ok [[:w 7 1]]", "0 ok [[:r 7 nil] [:r 7 1]]"];
-    for (checker, transactions) in [(check_append as Checker, lists), (check_register, registers)] {
+    for (checker, transactions) in [(check_append as Checker, lists), (register_checker, registers)] {
         let report = |model| try_check(checker, &concurrent(&transactions), model).expect("well formed");
         assert_eq!(report("read-atomic").verdict(), Verdict::True);
         assert!(
@@ -123,7 +123,7 @@ fn a_read_returns_only_values_that_were_written_and_not_aborted() {
     assert_needs(&with(&["1 ok [[:r 7 [1]]]"]), "invented-value", ["PRAM", "monotonic-reads"]);
     assert_needs(&with(&["0 fail [[:append 7 1]]", "1 ok [[:r 7 [1]]]"]), "G1a", ["PRAM", "monotonic-reads"]);
     let retried = ["0 fail [[:w 7 1]]", "0 ok [[:w 7 1]]", "1 ok [[:r 7 1]]"];
-    assert_eq!(found(check_register, &retried, "sequential"), [""; 0]);
+    assert_eq!(found(register_checker, &retried, "sequential"), [""; 0]);
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn registers_break_the_strong_session_models_without_a_cycle_in_the_graph() {
     let reads = ["2 ok [[:r 7 1]]", "2 ok [[:r 7 2]]", "3 ok [[:r 7 2]]", "3 ok [[:r 7 1]]"];
     let forked = [&["0 ok [[:w 7 1]]", "1 ok [[:w 7 2]]"], &reads[..]].concat();
     for (transactions, anomaly) in [(&older[..], "missed-own-write"), (&forked, "conflicting-order")] {
-        let report = |model| try_check(check_register, &serial(transactions), model).expect("well formed");
+        let report = |model| try_check(register_checker, &serial(transactions), model).expect("well formed");
         for model in ["strong-session-snapshot-isolation", "strong-session-serializable", "strict-serializable"] {
             assert_eq!(
                 (report(model).verdict(), report(model).extended_verdict()),
@@ -142,16 +142,16 @@ fn registers_break_the_strong_session_models_without_a_cycle_in_the_graph() {
         for model in ["serializable", "strong-session-read-committed"] {
             assert_eq!(report(model).extended_verdict(), Some(Verdict::True), "{model}");
         }
-        assert_eq!(found(check_register, transactions, "sequential"), [anomaly]);
+        assert_eq!(found(register_checker, transactions, "sequential"), [anomaly]);
     }
-    assert_eq!(found(check_register, &forked, "causal"), [""; 0]);
+    assert_eq!(found(register_checker, &forked, "causal"), [""; 0]);
 }
 
 #[test]
 fn a_read_of_a_register_is_repeatable() {
     for reader in ["0 ok [[:r 7 nil] [:r 7 2]]", "0 ok [[:r 7 1] [:r 7 2]]"] {
         let lines = concurrent(&["1 ok [[:w 7 1]]", "2 ok [[:w 7 2]]", reader]);
-        let verdict = |model| try_check(check_register, &lines, model).expect("well formed").extended_verdict();
+        let verdict = |model| try_check(register_checker, &lines, model).expect("well formed").extended_verdict();
         assert_eq!(
             [verdict("repeatable-read"), verdict("read-committed")],
             [Some(Verdict::False), Some(Verdict::True)]

@@ -7,7 +7,7 @@ pub(super) fn written<L: AsRef<str>>(lines: &[L], model: &str) -> Value {
 }
 
 pub(super) fn written_report<L: AsRef<str>>(lines: &[L], model: &str) -> TxnReport {
-    try_check(check_register, lines, model).unwrap_or_else(|error| panic!("{error}"))
+    try_check(register_checker, lines, model).unwrap_or_else(|error| panic!("{error}"))
 }
 
 pub(super) fn extended(result: &Value) -> (Verdict, Vec<String>) {
@@ -18,7 +18,7 @@ pub(super) fn extended(result: &Value) -> (Verdict, Vec<String>) {
 #[test]
 fn a_cycle_search_timeout_is_unknown_for_registers() {
     let lines = concurrent(&["0 ok [[:w 1 1] [:r 2 1]]", "1 ok [[:w 2 1] [:r 1 1]]"]);
-    let result = check_register(&read(&lines), &["read-uncommitted".to_owned()], &SearchBudget::until(|| true));
+    let result = register_checker(&read(&lines), &["read-uncommitted".to_owned()], &SearchBudget::until(|| true));
     let result = result.expect("the history is well formed").to_edn();
     assert_eq!(Verdict::of(&result), Verdict::Unknown, "{result}");
     assert!(result.get("error").is_some(), "{result}");
@@ -43,7 +43,7 @@ G-nonadjacent-item | snapshot-isolation | read-atomic | 0 ok [[:w 1 1]]; 1 ok [[
 G2-item | repeatable-read | snapshot-isolation | 0 ok [[:r 1 nil] [:w 2 1]]; 1 ok [[:r 2 nil] [:w 1 1]]
 internal | read-atomic | read-committed | 0 ok [[:w 1 1] [:r 1 nil]]; 1 ok [[:r 1 1]]
 lost-update | cursor-stability | read-atomic | 0 ok [[:r 1 nil] [:w 1 1]]; 1 ok [[:r 1 nil] [:w 1 2]]";
-    assert_each_is_found(check_register, cases);
+    assert_each_is_found(register_checker, cases);
 }
 
 #[test]
