@@ -368,15 +368,22 @@ impl<'a> FileKeys<'a> {
     /// are [explicit paths](Self::explicit_path).
     fn resolve_shell_command(&self, command: &str) -> String {
         let mut resolved = String::new();
-        for piece in command.split_inclusive(char::is_whitespace) {
-            let (word, whitespace) = piece.split_at(piece.trim_end().len());
-            let is_first_word = !word.is_empty() && resolved.trim_end().is_empty();
-            let path = if is_first_word { self.program_path(word) } else { self.explicit_path(word) };
-            match path {
-                Some(path) => resolved.push_str(&shell_word(&path.to_string_lossy())),
-                None => resolved.push_str(word),
+        let mut rest = command;
+        while !rest.is_empty() {
+            let is_first_word = resolved.trim_end().is_empty();
+            let resolve = |word: &str| if is_first_word { self.program_path(word) } else { self.explicit_path(word) };
+            if let Some((word, after)) = split_shell_word(rest)
+                && let Some(path) = resolve(&word)
+            {
+                resolved.push_str(&shell_word(&path.to_string_lossy()));
+                rest = after;
+            } else {
+                // Other text keeps its spelling. The search goes on inside quotes, which may hold a command for
+                // `bash -c`.
+                let piece = rest.split_inclusive(char::is_whitespace).next().unwrap_or(rest);
+                resolved.push_str(piece);
+                rest = &rest[piece.len()..];
             }
-            resolved.push_str(whitespace);
         }
         resolved
     }
@@ -396,6 +403,14 @@ impl<'a> FileKeys<'a> {
         let needs_quotes = shell_word(&path.to_string_lossy()) != path.to_string_lossy();
         if needs_quotes { std::path::absolute(path).ok() } else { Some(path) }
     }
+}
+
+/// Returns the shell word at the very start of `text`, without its quotes, and the text after that word.
+fn split_shell_word(text: &str) -> Option<(String, &str)> {
+    // `shlex` does not report positions, but it refuses text that ends inside quotes or with a backslash.
+    let mut ends = text.match_indices(char::is_whitespace).map(|(end, _)| end).chain([text.len()]);
+    let (mut words, end) = ends.find_map(|end| Some((shlex::split(&text[..end])?, end)))?;
+    Some((words.pop()?, &text[end..]))
 }
 
 /// Describes why the `text` of the file `name` is not TOML.

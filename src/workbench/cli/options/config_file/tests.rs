@@ -118,6 +118,27 @@ fn the_files_in_a_shell_command_start_at_the_folder_of_the_file() {
 }
 
 #[test]
+fn a_quoted_path_in_a_shell_command_starts_at_the_folder_of_the_file() {
+    if can_trace().is_err() {
+        return test_support::skip::skip("quoted paths of a server", "ptrace");
+    }
+    let folder = Folder::new();
+    let [script, settings] = ["a b/my server.sh", "a b/settings"].map(|name| folder.write(name, ""));
+    let [script, settings] = [script, settings].map(|path| format!("'{}'", path.display()));
+    for (command, expected) in [
+        ("'./my server.sh'", script.clone()),
+        (r#" "./my server.sh" "./settings" "$NODE  a""#, format!(r#" {script} {settings} "$NODE  a""#)),
+        (r"sh ./my\ server.sh # Ada's", format!("sh {script} # Ada's")),
+        (r#"bash -c "serve ./settings -v""#, format!(r#"bash -c "serve {settings} -v""#)),
+    ] {
+        let file = folder.write("a b/test.toml", format!("server = {command:?}\nready = 1\nclient = 'c'\n"));
+        let options = with_file(&file, "-w queue --virtual-time").expect("a valid file");
+        let NodeSource::Server(server) = options.config.subject else { panic!("no server") };
+        assert_eq!(server.command, expected);
+    }
+}
+
+#[test]
 fn a_misspelled_key_is_refused_with_its_line_and_a_suggestion() {
     for (key, suggestion) in [
         ("node-cuont", "node-count"),
