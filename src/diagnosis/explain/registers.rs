@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use console::{Alignment, measure_text_width, pad_str};
 use gossip_gloomers_checker::check::linearizable::{KeyOutcome, LinearizableReport, RegisterViolation, Vanished};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
@@ -243,13 +244,11 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
 
     /// Returns the checker's timeline, labeled by node instead of by process in order to match the steps.
     fn timeline(&self) -> Vec<String> {
-        let rows_after_caption = &self.violation.window[1..];
-        let mut relabeled = Vec::new();
-        for (position, row) in self.violation.window_invocations.iter().zip(rows_after_caption) {
-            let node = self.evidence.node_of(&self.evidence.history.ops()[*position]);
-            relabeled.extend(relabel_row(row, node));
-        }
-        relabeled
+        let rows_after_caption = self.violation.window[1..].iter();
+        let node_at = |position: &usize| self.evidence.node_of(&self.evidence.history.ops()[*position]);
+        let nodes: Vec<_> = self.violation.window_invocations.iter().map(node_at).collect();
+        let node_width = nodes.iter().map(|node| measure_text_width(node)).fold(MIN_NODE_WIDTH, usize::max);
+        rows_after_caption.zip(nodes).filter_map(|(row, node)| relabel_row(row, node, node_width)).collect()
     }
 
     /// Returns the hints that apply, in the order in which they are shown.
@@ -380,17 +379,19 @@ fn is_culprit(violation: &RegisterViolation, operation: ClientOp<'_>) -> bool {
     operation.completion.is_some_and(|completion| completion.index == violation.op.index)
 }
 
-/// Replaces the process in a row of the checker's timeline with `node`. A row has the form `PROCESS CALL  BAR`, with at
-/// least two spaces before the bar. Returns `None` if the row has no process.
-fn relabel_row(row: &str, node: &str) -> Option<String> {
-    const NODE_COLUMN_WIDTH: usize = 4;
+/// The minimum width of the nodes' names in a timeline, in columns.
+const MIN_NODE_WIDTH: usize = 3;
+
+/// Replaces the process in a row of the checker's timeline with `node`, padded to `node_width` columns. A row has the
+/// form `PROCESS CALL  BAR`, with at least two spaces before the bar. Returns `None` if the row has no process.
+fn relabel_row(row: &str, node: &str, node_width: usize) -> Option<String> {
     const MIN_GAP: &str = "  ";
 
     let (process, call_and_bar) = row.split_once(' ')?;
     // Process numbers differ in width. The gap takes up the removed number and its space, so the bars stay aligned.
     let gap = " ".repeat(process.len() + 1);
     let realigned = call_and_bar.replacen(MIN_GAP, &gap, 1);
-    Some(format!("{node:<NODE_COLUMN_WIDTH$}{realigned}"))
+    Some(format!("{} {realigned}", pad_str(node, node_width, Alignment::Left, None)))
 }
 
 /// Returns whether `node` may have learned of a write. It cannot have if the write's node contacted no other server.
@@ -419,4 +420,15 @@ fn cas_never_refused(evidence: &Evidence<'_>) -> Option<Hint> {
     }
     let accepted = evidence.operations_named("cas").filter(|cas| cas.has_succeeded()).count();
     if accepted >= MIN_CAS_SUCCESSES { Some(Hint::CasNeverRefused { accepted }) } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_padded_to_the_columns_that_a_terminal_shows() {
+        let rows = ["n0", "北京"].map(|node| relabel_row("0 write 1  ├─┤", node, 4).expect("a row with a process"));
+        assert_eq!(rows, ["n0   write 1  ├─┤", "北京 write 1  ├─┤"]);
+    }
 }

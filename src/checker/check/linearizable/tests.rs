@@ -79,6 +79,12 @@ fn a_stale_read_is_a_violation_with_a_timeline() {
 }
 
 #[test]
+fn a_value_with_wide_characters_does_not_shift_its_bar() {
+    let result = results(&[r#"0 ok write [0 "李小龙"]"#, "1 ok write [0 2]", r#"2 ok read [0 "李小龙"]"#]).to_string();
+    assert!(result.contains(r#""1 write 2              ├─┤""#), "{result}");
+}
+
+#[test]
 fn a_counterexample_has_the_read_that_orders_two_concurrent_writes() {
     let lines = [
         "0 invoke write [0 1]",

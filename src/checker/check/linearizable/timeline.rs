@@ -1,5 +1,7 @@
 //! Draws a counterexample as a timeline, under a caption that states what it proves.
 
+use console::{Alignment, measure_text_width, pad_str};
+
 use super::calls::{RegisterCall, RegisterCalls, RegisterOp};
 use super::counterexample::Counterexample;
 use super::violation::Unlinearizable;
@@ -37,13 +39,14 @@ pub(super) fn draw(history: &History, register: &RegisterCalls, rows: &[usize], 
         let process = history.ops()[call.invocation].process.to_value();
         labels.push(format!("{process} {}", describe_call(register, call)));
     }
-    let label_width = labels.iter().map(|label| label.chars().count()).max().unwrap_or_default();
+    let label_width = labels.iter().map(|label| measure_text_width(label)).max().unwrap_or_default();
 
     let mut lines = Vec::new();
     for (call, label) in calls.iter().zip(labels) {
         let is_culprit = call.completion == Some(axis.end);
         let mark = if is_culprit { "  ✗" } else { "" };
-        lines.push(format!("{label:label_width$}  {}{mark}", axis.bar(call)));
+        let label = pad_str(&label, label_width, Alignment::Left, None);
+        lines.push(format!("{label}  {}{mark}", axis.bar(call)));
     }
     lines
 }
