@@ -275,7 +275,7 @@ impl RunFolder {
         &self.root
     }
 
-    /// Compresses and writes the journal on a background thread, because that takes as long as writing everything else.
+    /// Compresses and writes the journal on a background thread, because compression is slow.
     /// [`Self::write_html_report`] joins the thread. An error in `text` is reported as a failed write.
     pub fn write_journal(&mut self, text: io::Result<Vec<u8>>) {
         if self.is_folder_missing() {
