@@ -13,6 +13,7 @@ use crate::cluster::{DamageKind, DiskFault};
 
 /// A kind of fault that the nemesis can inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Fault {
     /// The network is partitioned.
     Partition,
@@ -28,7 +29,7 @@ pub enum Fault {
     Skew,
     /// Wall clocks jump back, and forward again when the fault ends.
     ClockBack,
-    /// Disks fail.
+    /// Disks fail in this way. A node may exit after a disk error, and is restarted when the fault ends.
     Disk(DiskFault),
     /// Messages on some links are kept, and delivered when the fault ends.
     Hold,
@@ -102,6 +103,7 @@ macro_rules! table {
             pub const ALL: [Self; [$(stringify!($variant)),*].len()] = [$(Self::$variant $(($kind))?),*];
 
             /// Returns the fault's row.
+            #[doc(hidden)]
             pub const fn spec(self) -> FaultSpec {
                 match self {
                     $(Self::$variant $(($kind))? => $spec,)*

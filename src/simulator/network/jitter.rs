@@ -24,7 +24,8 @@ pub enum Jitter {
     Quiet,
     /// A machine shared with other work: a node or the whole machine may stall for up to 30 ms.
     Busy,
-    /// A machine with several times more work than cores: delays are several milliseconds, and output is read late.
+    /// A machine with several times more work than cores: delays are several milliseconds, nodes start up to half a
+    /// second apart, and their output is read late and in pieces.
     Overloaded,
 }
 

@@ -148,7 +148,7 @@ impl Network {
         self.late.share = share;
     }
 
-    /// Keeps the messages of each link in order from now on. This needs [`Delivery::Free`](super::Delivery::Free).
+    /// Keeps the messages of each link in order from now on. This is for [`Ordered`](super::Delivery::Ordered).
     pub const fn keep_order(&mut self) {
         self.late.keeps_order = true;
     }
