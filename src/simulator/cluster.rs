@@ -43,7 +43,6 @@ use std::rc::Rc;
 
 use assertions::{Assertions, ViolationCounter};
 use dead_threads::DeadThreads;
-use facts::Facts;
 use gossip_gloomers_runtime::time::{Duration, Time};
 pub use gossip_gloomers_tracer::{Damage, DamageKind, Switch, Threads};
 
@@ -312,6 +311,52 @@ pub trait Cluster {
     fn remarks(&self) -> Vec<String> {
         Vec::new()
     }
+
+    /// Returns the programs' assertions, or `None` if they are not collected. Call this once the test has ended.
+    /// `zero` is the start of the history.
+    #[doc(hidden)]
+    fn take_assertions(&mut self, _zero: Time) -> Option<Assertions> {
+        None
+    }
+
+    /// Returns the counter of violated assertions, or `None` if assertions are not collected.
+    #[doc(hidden)]
+    fn violation_counter(&self) -> Option<ViolationCounter> {
+        None
+    }
+
+    /// Returns the watch for dead threads, or `None` if the nodes are not programs.
+    #[doc(hidden)]
+    fn dead_threads(&self) -> Option<DeadThreads> {
+        None
+    }
+
+    /// Returns the cost that [`Cluster::work`] excludes: the work of the programs from each start or restart to their
+    /// first line of output, which is normally the reply to `init` or the end of a client's setup turn.
+    #[doc(hidden)]
+    fn startup_work(&self) -> u64 {
+        0
+    }
+
+    /// Completes the logs of system calls, if there are any. Call this once the test has ended. `zero` is the start of
+    /// the history. Returns a remark for each log that is incomplete.
+    #[doc(hidden)]
+    fn finish_call_logs(&mut self, _zero: Time) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns whether a node's program ran with several threads in virtual time, and whether they were preempted.
+    #[doc(hidden)]
+    fn threads(&self, _node: usize) -> Threads {
+        Threads::Single
+    }
+
+    /// Returns the host that would have fallen furthest behind if computing took virtual time, and by how much. The
+    /// result depends on the machine.
+    #[doc(hidden)]
+    fn longest_backlog(&self) -> Option<HostBacklog> {
+        None
+    }
 }
 
 /// The time by which a host would have fallen behind if computing took virtual time.
@@ -319,58 +364,4 @@ pub trait Cluster {
 pub struct HostBacklog {
     pub host: usize,
     pub behind: Duration,
-}
-
-/// One of the workbench's own clusters. These methods are kept out of [`Cluster`], which is public.
-pub trait OwnCluster: Cluster {
-    /// Returns the programs' assertions, or `None` if they are not collected. Call this once the test has ended.
-    /// `zero` is the start of the history.
-    fn take_assertions(&mut self, _zero: Time) -> Option<Assertions> {
-        None
-    }
-
-    /// Returns the results of checking the programs' facts, or `None` if they reported none. Call this once the test
-    /// has ended. `zero` is the start of the history.
-    fn take_facts(&mut self, _zero: Time) -> Option<Facts> {
-        None
-    }
-
-    /// Returns the counter of violated assertions, or `None` if assertions are not collected.
-    fn violation_counter(&self) -> Option<ViolationCounter> {
-        None
-    }
-
-    /// Returns the watch for dead threads, or `None` if the nodes are not programs.
-    fn dead_threads(&self) -> Option<DeadThreads> {
-        None
-    }
-
-    /// Returns the cost that [`Cluster::work`] excludes: the work of the programs from each start or restart to their
-    /// first line of output, which is normally the reply to `init` or the end of a client's setup turn.
-    fn startup_work(&self) -> u64 {
-        0
-    }
-
-    /// Completes the logs of system calls, if there are any. Call this once the test has ended. `zero` is the start of
-    /// the history. Returns a remark for each log that is incomplete.
-    fn finish_call_logs(&mut self, _zero: Time) -> Vec<String> {
-        Vec::new()
-    }
-
-    /// Returns whether a node's program ran with several threads in virtual time, and whether they were preempted.
-    fn threads(&self, _node: usize) -> Threads {
-        Threads::Single
-    }
-
-    /// Returns the host that would have fallen furthest behind if computing took virtual time, and by how much. The
-    /// result depends on the machine.
-    fn longest_backlog(&self) -> Option<HostBacklog> {
-        None
-    }
-}
-
-impl OwnCluster for simulated::SimulatedCluster {
-    fn take_facts(&mut self, zero: Time) -> Option<Facts> {
-        self.facts.take(zero)
-    }
 }

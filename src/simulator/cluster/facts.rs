@@ -285,7 +285,7 @@ impl FactChecker {
 
     /// Drops the unfinished lines and takes the results. Returns `None` if nothing but roles was reported. `zero` is
     /// the start of the history.
-    pub(super) fn take(&self, zero: Time) -> Option<Facts> {
+    pub(crate) fn take(&self, zero: Time) -> Option<Facts> {
         let violations = self.violations(zero);
         let state = &mut *self.0.borrow_mut();
         for host in 0..state.hosts.len() {

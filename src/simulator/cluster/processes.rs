@@ -28,9 +28,9 @@ use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use crate::cluster::assertions::files::OutputFiles;
 use crate::cluster::assertions::{Assertions, ViolationCounter};
 use crate::cluster::dead_threads::DeadThreads;
-use crate::cluster::facts::{FactChecker, Facts};
+use crate::cluster::facts::FactChecker;
 use crate::cluster::program::{Launch, log};
-use crate::cluster::{Cluster, Halt, OutputTail, OwnCluster, Status};
+use crate::cluster::{Cluster, Halt, OutputTail, Status};
 use crate::network::Stderr;
 
 pub use interrupts::{SignalGuard, SignalHandlers};
@@ -355,9 +355,7 @@ impl Cluster for Processes<'_> {
         let logs = self.names.iter().zip(&self.children);
         log::incomplete_logs(logs.filter_map(|(name, child)| Some((name.as_str(), &child.as_ref()?.log))))
     }
-}
 
-impl OwnCluster for Processes<'_> {
     fn take_assertions(&mut self, zero: Time) -> Option<Assertions> {
         let files = self.assertions.as_mut()?;
         for node in 0..self.names.len() {
@@ -372,10 +370,6 @@ impl OwnCluster for Processes<'_> {
 
     fn dead_threads(&self) -> Option<DeadThreads> {
         Some(self.launch.dead_threads.clone())
-    }
-
-    fn take_facts(&mut self, zero: Time) -> Option<Facts> {
-        self.facts.take(zero)
     }
 }
 

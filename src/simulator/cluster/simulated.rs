@@ -62,7 +62,7 @@ pub struct SimulatedCluster {
     with_output: Vec<usize>,
     /// The nodes that have exited after an injected disk error and have not been reported yet.
     exited: VecDeque<usize>,
-    pub(super) facts: FactChecker,
+    facts: FactChecker,
 }
 
 impl std::fmt::Debug for SimulatedCluster {

@@ -6,7 +6,7 @@ use gossip_gloomers_runtime::time::Time;
 
 use crate::cluster::probe::SharedProbe;
 use crate::cluster::program::Launch;
-use crate::cluster::{Cluster, Halt, OutputTail, OwnCluster, Status, can_trace};
+use crate::cluster::{Cluster, Halt, OutputTail, Status, can_trace};
 
 /// Whether programs can be traced on this platform.
 pub const IS_POSSIBLE: bool = false;
@@ -27,7 +27,7 @@ impl TracedCluster {
 
     /// Cannot be called, because no cluster exists. The return type is opaque so that callers are not unreachable code.
     #[must_use]
-    pub fn probed_by(self, _: Option<SharedProbe>) -> impl OwnCluster + use<> {
+    pub fn probed_by(self, _: Option<SharedProbe>) -> impl Cluster + use<> {
         self
     }
 }
@@ -43,8 +43,6 @@ pub fn unblock_sigchld_on_spawn(_: &mut std::process::Command) {}
 /// Does nothing, because it needs the tracer's unsafe code.
 #[cfg(feature = "command")]
 pub fn withhold_descriptors() {}
-
-impl OwnCluster for TracedCluster {}
 
 impl Cluster for TracedCluster {
     fn now(&self) -> Time {

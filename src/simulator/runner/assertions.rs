@@ -3,10 +3,10 @@
 use gossip_gloomers_runtime::time::Time;
 
 use super::{ClientFailure, Outcome, Remark, TestError};
-use crate::cluster::OwnCluster;
+use crate::cluster::Cluster;
 
 /// Adds the assertions of a test that has ended. They include those that were made after the history was closed.
-pub(super) fn add(outcome: &mut Outcome, cluster: &mut dyn OwnCluster) {
+pub(super) fn add(outcome: &mut Outcome, cluster: &mut dyn Cluster) {
     let Some(assertions) = cluster.take_assertions(Time::from_nanos(outcome.journal.zero_ns())) else { return };
 
     let remarks = &mut outcome.extended.remarks;
@@ -19,7 +19,7 @@ pub(super) fn add(outcome: &mut Outcome, cluster: &mut dyn OwnCluster) {
 }
 
 /// Names the first violation in the error of a test that could not start, because such a test has no outcome.
-pub(super) fn add_to_error(error: &mut TestError, cluster: &mut dyn OwnCluster) {
+pub(super) fn add_to_error(error: &mut TestError, cluster: &mut dyn Cluster) {
     if let TestError::Unready { what, .. } | TestError::Client(ClientFailure { what, .. }, _) = error
         && let Some(assertions) = cluster.take_assertions(Time::ZERO)
         && let Some(first) = assertions.violations.first()

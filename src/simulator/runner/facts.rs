@@ -5,7 +5,7 @@ use std::rc::Rc;
 use gossip_gloomers_runtime::time::Time;
 
 use super::{Outcome, Remark};
-use crate::cluster::OwnCluster;
+use crate::cluster::Cluster;
 use crate::scenario::{AimedFault, ScenarioAction};
 use crate::testbed::Testbed;
 
@@ -28,8 +28,9 @@ impl Testbed<'_> {
 }
 
 /// Adds the facts of a test that has ended. They include those that were reported after the history was closed.
-pub(super) fn add(outcome: &mut Outcome, cluster: &mut dyn OwnCluster) {
-    let Some(facts) = cluster.take_facts(Time::from_nanos(outcome.journal.zero_ns())) else { return };
+pub(super) fn add(outcome: &mut Outcome, cluster: &dyn Cluster) {
+    let Some(checker) = cluster.facts() else { return };
+    let Some(facts) = checker.take(Time::from_nanos(outcome.journal.zero_ns())) else { return };
 
     let remarks = &mut outcome.extended.remarks;
     if facts.count > 0 {

@@ -12,7 +12,7 @@ use crate::cluster::processes::{Processes, SignalHandlers};
 use crate::cluster::program::{ClientLaunch, Folders, Launch, executable};
 use crate::cluster::simulated::SimulatedCluster;
 use crate::cluster::traced::TracedCluster;
-use crate::cluster::{Cluster as _, Halt, OwnCluster, can_trace};
+use crate::cluster::{Cluster, Halt, can_trace};
 use crate::config::node_source::{ClusterFactory, NodeSource};
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
@@ -72,7 +72,7 @@ impl TestConfig {
     ///
     /// # Errors
     /// Fails if the program cannot be executed or traced, or if the nodes reject their arguments.
-    pub fn cluster<'a>(&self, host: &HostResources<'a>) -> Result<Box<dyn OwnCluster + 'a>, TestError> {
+    pub fn cluster<'a>(&self, host: &HostResources<'a>) -> Result<Box<dyn Cluster + 'a>, TestError> {
         if self.virtual_time && !self.has_programs() {
             return Ok(Box::new(self.simulated_cluster()?));
         }

@@ -9,7 +9,7 @@ use gossip_gloomers::engine::{Engine, EngineConfig};
 use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
 use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::requests;
-use gossip_gloomers::simulation::{Jitter, Report, Simulation, Workload};
+use gossip_gloomers::simulation::{Jitter, Report, Simulation, Unwatched, Workload};
 use gossip_gloomers::wire::Json;
 
 requests! { enum Request<'a> { "echo" => Echo { echo: Json<'a> } } }
@@ -41,17 +41,30 @@ impl Node for Counting {
     }
 }
 
-fn run(simulation: Simulation, actions: &[&str]) -> Report {
+fn with_steps(simulation: Simulation, actions: &[&str]) -> Simulation {
     let step = |(number, action)| format!("[[step]]\nat = \"{}ms\"\ndo = '{action}'\n", 100 * number);
     let simulation = simulation.scenario(&(1..).zip(actions).map(step).collect::<String>()).jitter(Jitter::Quiet);
     let simulation = simulation.nodes(2).rate(1_000.0).client_timeout(Duration::from_millis(20));
-    simulation.time_limit(Duration::from_secs(5)).run(Workload::Echo).expect("it runs")
+    simulation.time_limit(Duration::from_secs(5))
+}
+
+fn run(simulation: Simulation, actions: &[&str]) -> Report {
+    with_steps(simulation, actions).run(Workload::Echo).expect("it runs")
 }
 
 #[test]
 fn a_leader_without_a_disk_breaks_the_durable_rule_when_it_is_killed() {
     let report = run(Simulation::of::<Counting>(), &["kill role:leader", "start"]);
     let is_named = |it: &String| it.starts_with("facts: `count` decreased") && it.ends_with("0 on n1 across a restart");
+    assert!(!report.is_valid() && report.violations().iter().any(is_named), "{report:?}");
+}
+
+#[test]
+fn a_broken_fact_fails_a_test_on_a_given_cluster() {
+    let simulation = with_steps(Simulation::of::<Counting>(), &["kill role:leader", "start"]);
+    let mut cluster = simulation.cluster().expect("the nodes take no arguments");
+    let report = simulation.run_on(&mut cluster, Workload::Echo, &mut Unwatched).expect("it runs");
+    let is_named = |it: &String| it.starts_with("facts: `count` decreased");
     assert!(!report.is_valid() && report.violations().iter().any(is_named), "{report:?}");
 }
 
