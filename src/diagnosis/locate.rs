@@ -385,7 +385,7 @@ fn exits_without_trace(evidence: &Evidence<'_>, recorder: &StackRecorder, source
 
 /// Locates the cause of a failed start by the culprit's stack trace, or else by a replay.
 fn failed_start_sites(config: &TestConfig, error: &TestError, sources: &mut Sources) -> Vec<Site> {
-    if matches!(error, TestError::Halt(Halt::Io(_))) {
+    if matches!(error, TestError::Halt(Halt::Flooded(_) | Halt::Spinning(_) | Halt::Io(_))) {
         // Such an error names no host, but the replay may find a thread that never stops computing.
         return replay_failed_start(config, error, None, sources);
     }

@@ -76,6 +76,7 @@ pub const fn can_trace() -> Result<(), TracingUnsupported> {
 
 /// The reason why a test must stop early.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum Halt {
     /// The user pressed Ctrl-C, or the process received a termination signal.
     #[error("interrupted")]
@@ -83,6 +84,12 @@ pub enum Halt {
     /// The observer stopped the test, at a breakpoint or because the run exceeded its work budget.
     #[error("stopped on request")]
     Stopped,
+    /// The nodes flooded the network. The text gives the evidence.
+    #[error("the nodes flooded the network: {0}. Check for messages that are forwarded or retried in an endless loop")]
+    Flooded(String),
+    /// A program in virtual time never waited, so the clock could not advance. The value's text names the program.
+    #[error(transparent)]
+    Spinning(spinning::Spinning),
     /// An I/O error occurred, or the cluster cannot continue.
     #[error(transparent)]
     Io(#[from] io::Error),

@@ -10,6 +10,7 @@ mod facts;
 mod fault_choices;
 mod faults;
 mod fixture;
+mod halts;
 mod handlers;
 mod incarnations;
 mod kit;

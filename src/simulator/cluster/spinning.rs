@@ -42,7 +42,7 @@ fn repeated_line(lines: &[String]) -> Option<&str> {
 
 /// The error with which a spinning host aborts a test.
 #[derive(Debug, thiserror::Error)]
-pub(crate) struct Spinning {
+pub struct Spinning {
     pub(crate) host: SpinningHost,
     /// The tracer's description of the thread.
     pub(crate) description: String,

@@ -7,6 +7,7 @@
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::traffic::{Content, DENSE_INTERVAL, FastMap, MAX_RETRIES, MIN_PAUSE, RefusedCall, with_room};
+use crate::cluster::Halt;
 use crate::network::Link;
 
 /// An excess is forgotten after a pause of this length.
@@ -34,11 +35,6 @@ const MESSAGES_PER_PAIR: u64 = 2;
 /// The number of lines of any kind that programs may print per second, besides [`MESSAGES_PER_PAIR`] at the test's
 /// rate. Simulating them takes about ten seconds.
 const MAX_LINES: u64 = 100_000;
-
-/// The error that cuts a test short because its nodes flood the network. The text gives the evidence.
-#[derive(Debug, thiserror::Error)]
-#[error("the nodes flooded the network: {0}. Check for messages that are forwarded or retried in an endless loop")]
-pub struct Flooded(String);
 
 /// The excess since the last pause.
 #[derive(Debug, Default)]
@@ -81,9 +77,9 @@ impl Excess {
     }
 
     /// Returns the error for `count` messages of this excess, which `noun` describes.
-    fn flooded(&self, count: u64, noun: &str) -> Flooded {
+    fn flooded(&self, count: u64, noun: &str) -> Halt {
         let rounded_up_ms = self.length_ms() + 1;
-        Flooded(format!("within {rounded_up_ms} ms, they sent each other at least {count} {noun}"))
+        Halt::Flooded(format!("within {rounded_up_ms} ms, they sent each other at least {count} {noun}"))
     }
 }
 
@@ -254,23 +250,25 @@ impl WorkLimit {
     }
 
     /// Fails if the traffic has reached the limit. `work` is the test's total, without the starts of programs.
-    pub(super) fn check(&mut self, now: Time, work: u64) -> Result<(), Flooded> {
+    pub(super) fn check(&mut self, now: Time, work: u64) -> Result<(), Halt> {
         if let Some(max_lines) = self.max_lines
             && self.lines > max_lines
         {
-            return Err(Flooded(format!("within one second, they sent more than {max_lines} messages")));
+            return Err(Halt::Flooded(format!("within one second, they sent more than {max_lines} messages")));
         }
         if let Some(RefusalBurst { latest, count, .. }) = &self.refused
             && *count >= MIN_EXCESS
         {
-            return Err(Flooded(format!("at one instant, they retried refused requests {count} times; {latest}")));
+            return Err(Halt::Flooded(format!(
+                "at one instant, they retried refused requests {count} times; {latest}"
+            )));
         }
         self.check_excess(now, work)
     }
 
     /// Fails if the excess is large, has grown quickly, and is more than the clients' requests explain. Forgets the
     /// excess after a pause.
-    fn check_excess(&mut self, now: Time, work: u64) -> Result<(), Flooded> {
+    fn check_excess(&mut self, now: Time, work: u64) -> Result<(), Halt> {
         let messages_per_request = MESSAGES_PER_REQUEST + self.between_all_pairs();
         // Equal requests that are forwarded to every peer cause one repeat per node.
         let repeats_per_request = self.nodes;

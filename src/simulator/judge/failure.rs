@@ -199,7 +199,12 @@ mod tests {
     fn a_crash_during_the_start_is_known_by_its_place_and_by_its_former_name() {
         let stderr = ["  File \"/a.py\", line 1, in load", "KeyError: 1"].map(str::to_owned).into();
         let output_tail = OutputTail { stderr, ..OutputTail::default() };
-        let failure = Failure::of_error(&TestError::Unready { node: "n0".into(), what: String::new(), output_tail });
+        let failure = Failure::of_error(&TestError::Unready {
+            node: "n0".into(),
+            what: String::new(),
+            output_tail,
+            is_silent: false,
+        });
         assert_eq!(failure.kinds[0].to_string(), "start:KeyError@a.py:load");
         assert_eq!(failure.aliases.former_name.map(String::from).as_deref(), Some("start:not-ready"));
     }

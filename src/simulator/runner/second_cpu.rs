@@ -3,10 +3,10 @@
 use super::{HostResources, NodeSource, TestConfig, TestError, Watch};
 use crate::testbed::Testbed;
 
-/// Takes the `error` of a node that let `init` time out. If that node wrote nothing, starts the nodes again with two
-/// CPUs, and corrects the error if that helps.
+/// If `error` is that of a node that let `init` time out and wrote nothing, starts the nodes again with two CPUs, and
+/// corrects the error if that helps.
 pub(super) fn explain(error: &mut TestError, config: &TestConfig, watch: &mut dyn Watch) {
-    let TestError::Unready { what, output_tail, .. } = error else { return };
+    let TestError::Unready { what, output_tail, is_silent: true, .. } = error else { return };
     let has_one_cpu = config.virtual_time && config.processors == 1 && matches!(config.subject, NodeSource::Program(_));
     if !has_one_cpu || !output_tail.stdout.is_empty() {
         return;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::spinning::{Spinning, SpinningHost};
+use crate::cluster::spinning::SpinningHost;
 use crate::cluster::{Halt, OutputTail};
 
 /// The failure of a client program.
@@ -37,6 +37,8 @@ pub enum TestError {
         what: String,
         /// The last lines of the node's output.
         output_tail: OutputTail,
+        /// Whether the node let its first `init` time out without any attempt at a reply.
+        is_silent: bool,
     },
     /// A client program exited, hung or broke the rules of its protocol.
     #[error("the client {} {}", .0.name, .0.what)]
@@ -57,27 +59,7 @@ pub enum TestError {
     Halt(#[from] Halt),
 }
 
-/// The error of a test that has no outcome, with a detail for which the public [`TestError`] has no field.
-#[derive(Debug)]
-pub(crate) struct EarlyError {
-    pub(crate) error: TestError,
-    /// Whether the cause is a node that let its first `init` time out without any attempt at a reply.
-    pub(crate) is_node_silent: bool,
-}
-
-impl From<TestError> for EarlyError {
-    fn from(error: TestError) -> Self {
-        Self { error, is_node_silent: false }
-    }
-}
-
-impl From<Halt> for EarlyError {
-    fn from(halt: Halt) -> Self {
-        TestError::Halt(halt).into()
-    }
-}
-
-// `TestError` is part of the test kit's API, so the functions below are not methods.
+// The functions below are not methods, which keeps them out of the test kit's documentation.
 
 /// Returns the node or client that caused the error, and the last lines of its output.
 pub fn culprit(error: &TestError) -> Option<(&str, &OutputTail)> {
@@ -103,19 +85,16 @@ pub const fn is_requested(error: &TestError) -> bool {
 }
 
 /// Returns whether the nodes flooded the network.
-pub fn is_flood(error: &TestError) -> bool {
-    let TestError::Halt(Halt::Io(error)) = error else { return false };
-    error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<crate::flood::Flooded>)
+pub const fn is_flood(error: &TestError) -> bool {
+    matches!(error, TestError::Halt(Halt::Flooded(_)))
 }
 
 /// Returns the host that ended the test by never waiting, if one did.
-pub fn spinning_host(error: &TestError) -> Option<&SpinningHost> {
-    let TestError::Halt(Halt::Io(error)) = error else { return None };
-    let spinning: &Spinning = error.get_ref()?.downcast_ref()?;
-    Some(&spinning.host)
+pub const fn spinning_host(error: &TestError) -> Option<&SpinningHost> {
+    if let TestError::Halt(Halt::Spinning(spinning)) = error { Some(&spinning.host) } else { None }
 }
 
 /// Returns whether the programs caused the error, so that it ends every run of the same test at the same point.
-pub(crate) fn is_reproducible(error: &TestError) -> bool {
+pub(crate) const fn is_reproducible(error: &TestError) -> bool {
     is_flood(error) || matches!(error, TestError::Client(..) | TestError::Unready { .. })
 }

@@ -3,7 +3,7 @@
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::Testbed;
-use super::error::{EarlyError, TestError};
+use super::error::TestError;
 use super::observer::Phase;
 use super::router::{CompletedRequest, earlier};
 use crate::cluster::runtime_log;
@@ -64,7 +64,7 @@ impl RequestRound {
 
 impl Testbed<'_> {
     /// Starts all nodes and waits until each has replied to `init`. Time zero of the history is set at that point.
-    pub(crate) fn start(&mut self) -> Result<(), EarlyError> {
+    pub(crate) fn start(&mut self) -> Result<(), TestError> {
         self.enter_phase(Phase::Starting);
         let mut round = RequestRound::new(self.config.nodes.len(), self.now(), || self.delays.starting());
         while !round.is_over() {
@@ -90,11 +90,15 @@ impl Testbed<'_> {
     }
 
     /// Closes the client of a node's first `init`, and fails unless the reply shows that the node is ready.
-    fn on_first_init_reply(&mut self, node: usize, client: usize, reply: ClientReply) -> Result<(), EarlyError> {
+    fn on_first_init_reply(&mut self, node: usize, client: usize, reply: ClientReply) -> Result<(), TestError> {
         self.router.close_client(client);
-        let is_node_silent = is_silence(&reply);
+        let timed_out_silently = is_silence(&reply);
         if let Some(problem) = self.init_problem(node, client, reply) {
-            return Err(EarlyError { error: self.startup_error(node, problem), is_node_silent });
+            let mut error = self.startup_error(node, problem);
+            if let TestError::Unready { is_silent, .. } = &mut error {
+                *is_silent = timed_out_silently;
+            }
+            return Err(error);
         }
         self.on_ready(node);
         Ok(())
@@ -265,7 +269,7 @@ impl Testbed<'_> {
 
     fn unready_error(&self, node: usize, what: String) -> TestError {
         let output_tail = self.router.output_tail(node);
-        TestError::Unready { node: self.config.nodes[node].clone(), what, output_tail }
+        TestError::Unready { node: self.config.nodes[node].clone(), what, output_tail, is_silent: false }
     }
 }
 
