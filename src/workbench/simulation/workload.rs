@@ -1,4 +1,4 @@
-//! The workloads of the test kit. This list is released and does not include the workloads that need a client program.
+//! The workloads of the test kit. The kit runs no client programs, so the workloads that need one are left out.
 
 use gossip_gloomers_simulator::workload;
 
