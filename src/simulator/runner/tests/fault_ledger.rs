@@ -35,7 +35,7 @@ fn ledger(config: &TestConfig) -> (Vec<&'static str>, Vec<String>) {
 
 #[test]
 fn every_kind_of_fault_is_listed_if_it_takes_effect() {
-    for fault in Fault::ALL.into_iter().filter(|fault| !fault.needs_programs()) {
+    for fault in Fault::ALL.into_iter().filter(|fault| !fault.is_of_files() && !fault.is_of_clients()) {
         let config = TestConfig { nemesis: vec![fault], durable: true, ..config(WorkloadKind::GSet, 3, &[]) };
         assert_eq!(ledger(&config), (vec![fault.name()], Vec::new()));
     }
