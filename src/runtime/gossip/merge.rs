@@ -71,9 +71,10 @@ impl Replica {
             return;
         }
 
-        // The copy stops at an unknown node or a new incarnation, because only the general path handles those.
+        // The copy stops at any origin but a node's latest known incarnation, because only the general path learns
+        // about incarnations.
         let is_known = |origin: Origin| {
-            self.links.get(origin.node as usize).is_some_and(|link| !link.is_new_incarnation(origin.incarnation))
+            self.links.get(origin.node as usize).is_some_and(|link| link.incarnation == Some(origin.incarnation))
         };
         let copied = self.log.copy_new_runs(message.labels(), &integers, sender.peer, is_known);
         if let Copied::Prefix { runs, operations } = copied {
