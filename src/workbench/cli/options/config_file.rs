@@ -375,7 +375,12 @@ impl<'a> FileKeys<'a> {
             if let Some((word, after)) = split_shell_word(rest)
                 && let Some(path) = resolve(&word)
             {
-                resolved.push_str(&shell_word(&path.to_string_lossy()));
+                let mut quoted_path = shell_word(&path.to_string_lossy()).to_string();
+                if ends_in_single_quotes(&resolved) {
+                    // The path is part of a command for `bash -c`, whose quotes its own quotes must not close.
+                    quoted_path = quoted_path.replace('\'', r"'\''");
+                }
+                resolved.push_str(&quoted_path);
                 rest = after;
             } else {
                 // Other text keeps its spelling. The search goes on inside quotes, which may hold a command for
@@ -411,6 +416,11 @@ fn split_shell_word(text: &str) -> Option<(String, &str)> {
     let mut ends = text.match_indices(char::is_whitespace).map(|(end, _)| end).chain([text.len()]);
     let (mut words, end) = ends.find_map(|end| Some((shlex::split(&text[..end])?, end)))?;
     Some((words.pop()?, &text[end..]))
+}
+
+/// Returns whether the start of a shell command has opened single quotes and not closed them.
+fn ends_in_single_quotes(start: &str) -> bool {
+    shlex::split(start).is_none() && shlex::split(&format!("{start}'")).is_some()
 }
 
 /// Describes why the `text` of the file `name` is not TOML.

@@ -130,6 +130,7 @@ fn a_quoted_path_in_a_shell_command_starts_at_the_folder_of_the_file() {
         (r#" "./my server.sh" "./settings" "$NODE  a""#, format!(r#" {script} {settings} "$NODE  a""#)),
         (r"sh ./my\ server.sh # Ada's", format!("sh {script} # Ada's")),
         (r#"bash -c "serve ./settings -v""#, format!(r#"bash -c "serve {settings} -v""#)),
+        (r#"bash -c 'sh "./my server.sh" -v'"#, format!("bash -c 'sh {} -v'", script.replace('\'', r"'\''"))),
     ] {
         let file = folder.write("a b/test.toml", format!("server = {command:?}\nready = 1\nclient = 'c'\n"));
         let options = with_file(&file, "-w queue --virtual-time").expect("a valid file");
