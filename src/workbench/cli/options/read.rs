@@ -9,7 +9,7 @@ use gossip_gloomers_simulator::config::options::{self, Overrides, WorkloadChoice
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::runner::virtual_time_obstacle;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
-use gossip_gloomers_simulator::workload::WorkloadKind;
+use gossip_gloomers_simulator::workload::{LossOnKill, WorkloadKind};
 
 use super::arguments::{TestArguments, TimeArguments};
 use super::challenge::{self, WithChallenge};
@@ -207,13 +207,20 @@ fn is_durable_by_default(given: &Overrides, config: &TestConfig) -> bool {
     config.durable && !given.has("durable")
 }
 
-/// Returns a note if the built-in nodes may restart with an earlier wall clock and no disk, which they do not support.
+/// Returns a note if the built-in Raft nodes may restart with an earlier wall clock and no disk, which they do not
+/// support.
 pub(in crate::cli) fn clock_note(config: &TestConfig) -> Option<String> {
     const NOTE: &str =
         "without --durable, a built-in node that restarts after its clock was set back may be ignored by its peers";
     let is_planned = |wanted| config.planned_faults().any(|fault| fault == wanted);
-    let lacks_disk = config.subject == NodeSource::Builtin && !config.durable && config.workload.has_durable_node();
-    if lacks_disk && is_planned(Fault::Kill) && is_planned(Fault::ClockBack) { Some(NOTE.to_owned()) } else { None }
+    // Only the workloads whose built-in node uses Raft may lose everything.
+    let uses_raft =
+        config.subject == NodeSource::Builtin && config.workload.descriptor().swarm.loss == LossOnKill::Everything;
+    if uses_raft && !config.durable && is_planned(Fault::Kill) && is_planned(Fault::ClockBack) {
+        Some(NOTE.to_owned())
+    } else {
+        None
+    }
 }
 
 /// Returns `true` if the tests are to run in real time, and `false` for virtual time.
