@@ -95,13 +95,17 @@ pub struct FaultSpec {
     pub why_idle: &'static str,
 }
 
-/// Defines [`Fault::ALL`] and [`Fault::spec`] from one list.
+impl Fault {
+    /// All kinds of fault, in the order in which they are healed at the end of a test.
+    pub const ALL: [Self; FAULTS.len()] = FAULTS;
+}
+
+/// Defines [`FAULTS`] and [`Fault::spec`] from one list.
 macro_rules! table {
     ($($variant:ident $(($kind:path))? => $spec:expr,)*) => {
-        impl Fault {
-            /// All kinds of fault, in the order in which they are healed at the end of a test.
-            pub const ALL: [Self; [$(stringify!($variant)),*].len()] = [$(Self::$variant $(($kind))?),*];
+        const FAULTS: [Fault; [$(stringify!($variant)),*].len()] = [$(Fault::$variant $(($kind))?),*];
 
+        impl Fault {
             /// Returns the fault's row.
             #[doc(hidden)]
             pub const fn spec(self) -> FaultSpec {
