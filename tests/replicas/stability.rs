@@ -150,8 +150,8 @@ fn a_cluster_leaves_direct_mode_whenever_its_nodes_start_to_track_stability() {
             cluster.send(node, json!({"type": "track"}));
         }
 
-        // An idle follower delays its acknowledgment for 2 s.
-        cluster.advance(ms(3500));
+        // An idle follower delays its acknowledgment for 1 s.
+        cluster.advance(ms(2500));
         for node in 0..nodes {
             assert_eq!(stable_count(&mut cluster, node), nodes as u64, "n{node}");
         }

@@ -256,7 +256,7 @@ impl Header {
             message = message.field("round_trip", round_trip.0);
         }
         if self.is_ping {
-            // A ping asks the receiver to answer at once.
+            // This key marks a ping.
             message = message.field("answer", true);
         }
         message.end();

@@ -61,7 +61,7 @@ fn timeouts_until_suspected(mut follower: Replica) -> Option<u32> {
 }
 
 #[test]
-fn a_peer_is_suspected_after_three_timeouts_or_two_if_it_has_never_answered() {
+fn a_peer_is_suspected_after_three_timeouts_or_two_if_it_has_never_been_heard() {
     assert_eq!(timeouts_until_suspected(replica(1, None)), Some(2));
 
     // Each doubt replaces one timeout, except for the last.
