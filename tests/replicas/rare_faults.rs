@@ -39,9 +39,9 @@ fn cluster(nodes: usize, latency: Duration, settings: Settings) -> Cluster {
 }
 
 /// The follower's acknowledgment of the earlier writes arrives long after the last write was lost. It must not postpone
-/// the retransmission.
+/// the retransmission. The slowest repair takes 6 s, and would take over 7 s if that acknowledgment restarted the wait.
 #[test]
-fn a_slow_cluster_converges_before_the_final_reads_if_only_the_last_of_several_writes_is_lost() {
+fn the_acknowledgment_of_earlier_writes_does_not_postpone_the_repair_of_the_last() {
     for gap in (200..=3000).step_by(200) {
         let cut = 3500 + 2 * gap;
         let actions = vec![
@@ -51,7 +51,7 @@ fn a_slow_cluster_converges_before_the_final_reads_if_only_the_last_of_several_w
             (cut + 1, Append(0)),
             (cut + 2, Heal),
         ];
-        assert!(converges(cluster(3, ms(1000), DEFAULT), actions, RECOVERY), "the writes are {gap} ms apart");
+        assert!(converges(cluster(3, ms(1000), DEFAULT), actions, ms(6500)), "the writes are {gap} ms apart");
     }
 }
 
