@@ -2,8 +2,8 @@
 
 use gossip_gloomers::prelude::*;
 
-/// A client of this workload waits for only 1 s. A write is not sent again, because it could take effect twice.
-const POLICY: Policy = Policy { repetition: Repetition::Forbidden, ..Policy::within(Duration::from_millis(700)) };
+/// A client of this workload waits for only 1 s.
+const POLICY: Policy = Policy::within(Duration::from_millis(700));
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -39,7 +39,7 @@ impl AsyncNode for Registers {
                 node.write(store, key, value).await?;
                 node.reply(Reply::WriteOk)
             }
-            Request::Cas { key, from, to } => match node.cas_with(store, key, from, to, IfMissing::Fail).await? {
+            Request::Cas { key, from, to } => match node.cas(store, key, from, to, IfMissing::Fail).await? {
                 Swap::Done => node.reply(Reply::CasOk),
                 Swap::Differs => Err(Error::new(ErrorCode::PRECONDITION_FAILED, "the value differs")),
                 Swap::Absent => Err(Error::new(ErrorCode::KEY_DOES_NOT_EXIST, "no such key")),

@@ -1,7 +1,7 @@
 //! Calls, quorums, storage and facts.
 
 use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine as _};
-use gossip_gloomers::kv::{CallError, IfMissing, LIN_KV, Policy};
+use gossip_gloomers::kv::{CallError, IfMissing, LIN_KV, Policy, Swap};
 use gossip_gloomers::storage::{MemoryLog, Stored};
 use gossip_gloomers::tasks::{quorum, quorum_where};
 use serde_json::json;
@@ -30,8 +30,8 @@ fn a_handler_goes_on_with_the_answer_while_other_requests_are_served() {
 #[test]
 fn a_missing_key_and_a_lost_race_are_results_rather_than_errors() {
     let (mut host, sent) = run(async |node| {
-        let (read, swap) = (node.read::<u32>(LIN_KV, "k"), node.cas(LIN_KV, ("k", 1), 2, [3]));
-        node.reply(done((read.await?, swap.await?)))
+        let (read, swap) = (node.read::<u32>(LIN_KV, "k"), node.cas(LIN_KV, ("k", 1), 2, [3], IfMissing::Create));
+        node.reply(done((read.await?, swap.await? == Swap::Done)))
     });
     let fields = ["key", "from", "to", "create_if_not_exists"].map(|key| &sent[1].body[key]);
     assert_eq!(json!(fields), json!([["k", 1], 2, [3], true]));
@@ -43,9 +43,8 @@ fn a_missing_key_and_a_lost_race_are_results_rather_than_errors() {
 fn a_cas_can_fail_on_a_missing_key() {
     for (response, expected) in [(failure(20), "Absent"), (failure(22), "Differs"), (json!({"type": "cas_ok"}), "Done")]
     {
-        let (mut host, sent) = run(async |node| {
-            node.reply(done(format!("{:?}", node.cas_with(LIN_KV, "k", 1, 2, IfMissing::Fail).await?)))
-        });
+        let (mut host, sent) =
+            run(async |node| node.reply(done(format!("{:?}", node.cas(LIN_KV, "k", 1, 2, IfMissing::Fail).await?))));
         assert_eq!((sent[0].integer("to"), sent[0].body.get("create_if_not_exists")), (Some(2), None));
         assert_eq!(value(&host.respond(&sent[0], response)), expected);
     }

@@ -1,6 +1,6 @@
 //! The replies that `?` causes.
 
-use gossip_gloomers::kv::{CallError, LIN_KV};
+use gossip_gloomers::kv::{CallError, IfMissing, LIN_KV};
 use gossip_gloomers::node::NodeContext;
 use gossip_gloomers::tasks::{Async, AsyncNode, Context, Error, Result};
 use gossip_gloomers::wire::ErrorCode;
@@ -50,7 +50,7 @@ fn a_definite_error_is_not_passed_on_after_a_possible_effect() {
 fn an_earlier_call_is_an_effect_unless_it_failed_definitely() {
     for (response, code) in [(failure(22), 30), (json!({"type": "cas_ok"}), 13), (failure(0), 13), (success(1), 13)] {
         let (mut host, sent) = run(async |node| {
-            node.cas(LIN_KV, "k", 1, 2).await.ok();
+            node.cas(LIN_KV, "k", 1, 2, IfMissing::Create).await.ok();
             Err(CONFLICT)?
         });
         assert_eq!(reply(&host.respond(&sent[0], &response)).code(), Some(code), "{response}");

@@ -24,7 +24,7 @@ impl AsyncNode for Busy {
         })?;
         quorum(12, node.others().map(|peer| node.call::<()>(peer, SECOND, Message::Ping))).await?;
         let old: Option<u32> = node.read(SEQ_KV, node.me()).await?;
-        let swap = node.cas(SEQ_KV, "a long value", old, [u64::MAX; 32]);
+        let swap = node.cas(SEQ_KV, "a long value", old, [u64::MAX; 32], IfMissing::Create);
         if node.state(|Busy(fails)| std::mem::replace(fails, !*fails)) {
             swap.await?;
         }
@@ -65,7 +65,7 @@ impl AsyncNode for Proxy {
         node.persist_json((node.client(), node.read_state(|proxy| proxy.0)));
         let calls = node.others().map(|peer| (peer, node.call_with_retry::<()>(peer, Policy::FOREVER, Message::Ping)));
         assert_eq!(quorum_where(2, calls, |peer, ()| *peer != n1()).await?.count(), 2);
-        node.timeout(SECOND, node.cas_with(SEQ_KV, 1, 2, 3, IfMissing::Fail)).await??;
+        node.timeout(SECOND, node.cas(SEQ_KV, 1, 2, 3, IfMissing::Fail)).await??;
         let forwarded = node.forward(n1(), SECOND, Message::Ping);
         if node.state(|Proxy(fails)| std::mem::replace(fails, !*fails)) {
             return Err(Error::refusal(ErrorCode::ABORT, "aborted"));
