@@ -9,6 +9,7 @@ pub mod kafka;
 pub mod lin_kv;
 pub mod list_append;
 mod map;
+mod old_keys;
 pub mod pn_counter;
 #[doc(hidden)]
 pub mod program;

@@ -3,6 +3,8 @@
 mod handler_allocations;
 mod hostile_input;
 mod node_help;
+mod old_objects;
+mod process;
 mod storage;
 #[cfg(feature = "simulation")]
 mod transcripts;

@@ -4,80 +4,23 @@
 #[cfg(feature = "workbench")]
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use test_support::earlier::stored_files;
 use test_support::skip::skip;
 use test_support::tools;
 
+use crate::process::{INIT, Process, request};
+
 const UNIQUE_IDS: &str = env!("CARGO_BIN_EXE_unique-ids");
 
-/// Builds a client request line from the given body fields.
-fn request(body: &str) -> String {
-    format!("{{\"src\":\"c1\",\"dest\":\"n1\",\"body\":{{\"msg_id\":1,{body}}}}}\n")
-}
-
-const INIT: &str = r#""type":"init","node_id":"n1","node_ids":["n1"]"#;
-
-/// A node process with a data directory.
-struct Process {
-    child: Child,
-    stdin: ChildStdin,
-    stdout: BufReader<ChildStdout>,
-}
-
 impl Process {
-    fn start(program: &str, directory: &Path) -> Self {
-        let mut command = tools::command(program);
-        command.arg("--data-dir").arg(directory).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        Self::of(command.spawn().expect("the node starts"))
-    }
-
-    /// Wraps a child process whose standard streams are piped.
-    fn of(mut child: Child) -> Self {
-        let stdin = child.stdin.take().expect("a pipe is available");
-        let stdout = BufReader::new(child.stdout.take().expect("a pipe is available"));
-        Self { child, stdin, stdout }
-    }
-
-    /// Sends a request and returns the next line of output.
-    fn request(&mut self, body: &str) -> String {
-        self.stdin.write_all(request(body).as_bytes()).expect("write to the node");
-        self.line()
-    }
-
-    fn line(&mut self) -> String {
-        let mut line = String::new();
-        self.stdout.read_line(&mut line).expect("read a line");
-        line
-    }
-
     /// Requests a new ID and returns it.
     fn generate(&mut self) -> String {
         let reply = self.request(r#""type":"generate""#);
         reply.split("\"id\":\"").nth(1).and_then(|rest| rest.split('"').next()).expect("the reply has an ID").to_owned()
-    }
-
-    fn initialized(program: &str, directory: &Path) -> Self {
-        let mut process = Self::start(program, directory);
-        let reply = process.request(INIT);
-        assert!(reply.contains("init_ok"), "{reply}");
-        process
-    }
-
-    fn kill(mut self) {
-        self.child.kill().and_then(|()| self.child.wait()).expect("kill the node");
-    }
-
-    /// Waits for the process to exit with an error, and returns its stderr.
-    fn failure(mut self) -> String {
-        drop(self.stdin);
-        assert!(!self.child.wait().expect("the process exits").success());
-        let mut text = String::new();
-        self.child.stderr.take().expect("a pipe is available").read_to_string(&mut text).expect("read stderr");
-        text
     }
 }
 
@@ -376,6 +319,40 @@ fn an_unwritable_directory_stops_the_node_at_startup() {
     fs::write(&file, "").expect("the file is accessible");
     let error = Process::start(UNIQUE_IDS, &file.join("below")).failure();
     assert!(error.contains("cannot create"), "{error}");
+}
+
+#[test]
+fn the_script_in_the_manual_gives_each_node_a_directory_of_its_own() {
+    if !tools::has("the script for disks under Maelstrom", "bash") {
+        return;
+    }
+    let page = include_str!("../../docs/storage.md");
+    let script = page.split("```bash\n").nth(1).and_then(|rest| rest.split("```").next()).expect("a script");
+    let folder = tempfile::tempdir().expect("create a folder");
+    let start = |node: &str| {
+        let mut command = tools::command("bash");
+        command.args(["-c", script, "with-disk"]).arg(folder.path().join("a folder"));
+        command.args([env!("CARGO_BIN_EXE_broadcast"), "--max-staleness", "3600s"]);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut process = Process::of(command.spawn().expect("the script starts"));
+
+        // A request can precede `init` during a restart.
+        process.stdin.write_all(request(r#""type":"read""#).as_bytes()).expect("write to the node");
+        assert!(process.request(&INIT.replace("n1", node)).contains("init_ok"));
+        let read = process.line();
+        (process, read)
+    };
+
+    for (node, value) in [("n1", 7), ("n2", 8)] {
+        let (mut process, _) = start(node);
+        assert!(process.request(&format!(r#""type":"broadcast","message":{value}"#)).contains("broadcast_ok"));
+        process.kill();
+    }
+    for (node, values) in [("n1", "[7]"), ("n2", "[8]")] {
+        let (process, read) = start(node);
+        assert!(read.contains(values), "{node}: {read}");
+        process.kill();
+    }
 }
 
 #[test]

@@ -188,3 +188,30 @@ fn the_time_between_quiet_refreshes_grows_with_the_cluster_and_doubles_up_to_the
         }
     }
 }
+
+#[test]
+fn an_add_that_would_overflow_the_stored_sum_is_refused_and_the_others_count() {
+    for (stored, sign) in [(i64::MAX - 5, 1), (i64::MIN + 5, -1)] {
+        let mut fixture = Fixture::new(json!([stored, 7, 1]));
+        let mut sent = Vec::new();
+        for delta in [6, 2, 4, 3] {
+            sent.extend(fixture.request(&format!(r#"{{"type":"add","delta":{},"msg_id":2}}"#, sign * delta)));
+        }
+        assert_eq!(fixture.serve(&sent), ["error", "add_ok", "error", "add_ok"]);
+        assert_eq!(fixture.stored[0], stored + 5 * sign);
+    }
+}
+
+#[test]
+fn the_total_of_several_nodes_is_exact_beyond_64_bits() {
+    let mut host = Host::<GCounter>::new();
+    host.deliver(&init("c0", "n0", &["n0", "n1"]));
+    let mut calls = host.advance(Duration::from_secs(1));
+    while let Some(call) = calls.pop() {
+        let kind = format!("{}_ok", call.kind());
+        let response = json!({"type": kind, "value": [i64::MAX, 1, 1], "in_reply_to": call.body["msg_id"]});
+        calls.extend(host.deliver(&line("seq-kv", "n0", &response.to_string())));
+    }
+    let reply = host.deliver(&line("c1", "n0", r#"{"type":"read","msg_id":2}"#)).remove(0);
+    assert_eq!(reply.body["value"], u64::MAX - 1);
+}

@@ -64,7 +64,10 @@ enum Plain {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Wrapping {
-    Read { msg_id: u64 },
+    Read {
+        #[serde(skip_serializing)]
+        msg_id: u64,
+    },
     Paint(Paint),
 }
 
@@ -78,8 +81,16 @@ enum Tagged {
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 enum TaggedWithIds {
-    Read { msg_id: u64, in_reply_to: Option<u64> },
-    Paint { msg_id: u64, color: Color },
+    Read {
+        #[serde(skip_serializing)]
+        msg_id: u64,
+        in_reply_to: Option<u64>,
+    },
+    Paint {
+        #[serde(skip_serializing)]
+        msg_id: u64,
+        color: Color,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -90,7 +101,9 @@ enum TaggedStrictly {
 }
 
 #[derive(Serialize, Deserialize)]
+#[expect(dead_code, reason = "the IDs are only decoded")]
 struct Flattened {
+    #[serde(skip_serializing)]
     msg_id: u64,
     in_reply_to: Option<u64>,
     #[serde(flatten)]

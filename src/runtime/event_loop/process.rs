@@ -104,7 +104,8 @@ fn run<N: Node>(mut arguments: Vec<String>, setup: impl FnOnce(&mut N::Options))
         }
         Some(_) if !N::STORES => Err(StartError::StorageUnsupported),
         Some(data_dir) => {
-            let (storage, stored) = Storage::open(Path::new(&data_dir)).map_err(StartError::Storage)?;
+            let (storage, stored) =
+                Storage::open_checked(Path::new(&data_dir), N::check_stored).map_err(StartError::Storage)?;
             let mut engine = Engine::<N>::durable(engine_config(options), stored);
             Ok(host_durable(&mut engine, storage))
         }

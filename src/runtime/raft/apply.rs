@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::limits::{MAX_RETAINED_LOG, SNAPSHOT_THRESHOLD};
-use super::log::{Command, Entry, Position, Session, Snapshot};
+use super::log::{Command, Entry, NO_OP, Position, Session, Snapshot};
 use super::message::NUMBERS_END;
 use super::replica::Raft;
 use super::requests::Expired;
@@ -11,6 +11,14 @@ use super::timers::Timer;
 use crate::logging as log;
 use crate::node::ReplyTo;
 use crate::time::Time;
+
+/// The kind of entry that was applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Applied {
+    /// A [`NO_OP`], after which no entry comes from an earlier release.
+    Upgrade,
+    Other,
+}
 
 impl Raft {
     /// Returns whether a committed entry is ready for [`Self::apply_next`].
@@ -21,7 +29,7 @@ impl Raft {
 
     /// Applies the next committed entry, which requires [`Self::can_apply`]. `execute` receives the command and, if its
     /// client is waiting at this node, the client's address. No-op entries and duplicates are skipped.
-    pub(super) fn apply_next(&mut self, now: Time, execute: impl FnOnce(&[u8], Option<ReplyTo>)) {
+    pub(super) fn apply_next(&mut self, now: Time, execute: impl FnOnce(&[u8], Option<ReplyTo>)) -> Applied {
         let index = self.applied_index + 1;
         let Some(Entry { source, command: Command::Text(text), .. }) = self.log.get(index) else {
             unreachable!("committed entry {index} is in the log, because snapshots are restored before entries apply")
@@ -35,16 +43,21 @@ impl Raft {
             self.timers.by(Timer::Send, now);
         }
 
+        if source.is_no_op() {
+            return if text == NO_OP { Applied::Upgrade } else { Applied::Other };
+        }
+
         // Only a faulty peer sends an entry from a node outside the cluster. Every replica skips it.
-        let Some(session) = self.sessions.get_mut(source.node as usize) else { return };
-        if source.is_no_op() || !session.expects(source) {
-            return;
+        let Some(session) = self.sessions.get_mut(source.node as usize) else { return Applied::Other };
+        if !session.expects(source) {
+            return Applied::Other;
         }
         session.advance_to(source);
 
         let is_from_this_process = is_from_this_node && source.process == self.requests.process;
         let client = if is_from_this_process { self.requests.on_applied(source.number, now) } else { None };
         execute(text, client);
+        Applied::Other
     }
 
     /// Passes each confirmed read to `serve`. The caller must first apply all committed entries.

@@ -4,7 +4,7 @@
 
 use super::appends::Ack;
 use super::limits::{ELECTION_TIMEOUT, HEARTBEAT};
-use super::log::{Command, Entry, Session, Source};
+use super::log::{Command, Entry, NO_OP, Session, Source};
 use super::message::{Report, Route};
 use super::progress::{Follower, Leader, Pending};
 use super::replica::Raft;
@@ -38,7 +38,7 @@ impl Raft {
 
         // Append a no-op: entries of earlier terms commit only together with an entry of this term (paper, §5.4.2).
         let source = Source { node: self.id, ..Source::default() };
-        self.log.push(Entry { term: self.term, source, command: Command::Text(b"null") });
+        self.log.push(Entry { term: self.term, source, command: Command::Text(NO_OP) });
 
         self.timers.set(Timer::Election, now + QUORUM_TIMEOUT);
         self.timers.set(Timer::Heartbeat, now + HEARTBEAT);

@@ -11,6 +11,7 @@ const MAX_ID_DIGITS: usize = 19;
 
 /// A line in Maelstrom's form. The line is a valid message if the body is a valid JSON object.
 pub(super) struct Envelope<'a> {
+    pub(super) id: Option<u64>,
     pub(super) src: &'a str,
     pub(super) dest: &'a str,
     /// The body and the rest of the buffer. The body has no escape sequence, so parsing leaves it unchanged.
@@ -24,7 +25,8 @@ impl<'a> Envelope<'a> {
     pub(super) fn split(buffer: &'a mut [u8], len: usize) -> Option<Self> {
         let line = buffer[..len].strip_suffix(b"}")?;
         let entries = line.strip_prefix(b"{")?;
-        let from_src = skip_id(entries)?.strip_prefix(br#""src":""#)?;
+        let (id, after_id) = split_id(entries)?;
+        let from_src = after_id.strip_prefix(br#""src":""#)?;
         let src_len = name_length(from_src)?;
         let from_dest = from_src[src_len..].strip_prefix(br#"","dest":""#)?;
         let dest_len = name_length(from_dest)?;
@@ -44,20 +46,28 @@ impl<'a> Envelope<'a> {
         let (head, padded_body) = buffer.split_at_mut(body_start);
         let src = str::from_utf8(&head[src_start..][..src_len]).ok()?;
         let dest = str::from_utf8(&head[dest_start..][..dest_len]).ok()?;
-        Some(Self { src, dest, padded_body, body_len })
+        Some(Self { id, src, dest, padded_body, body_len })
     }
 }
 
-/// Skips the `id` and its comma at the start of `text`, and returns the rest. A line that a node wrote has no `id`.
+/// Reads the `id` at the start of `text`, and returns it with the text after its comma. A line that a node wrote has no
+/// `id`.
 #[inline]
-fn skip_id(text: &[u8]) -> Option<&[u8]> {
-    let Some(text) = text.strip_prefix(br#""id":"#) else { return Some(text) };
-    let digits = text.iter().position(|byte| !byte.is_ascii_digit())?;
+fn split_id(text: &[u8]) -> Option<(Option<u64>, &[u8])> {
+    let Some(text) = text.strip_prefix(br#""id":"#) else { return Some((None, text)) };
+    let mut id = 0_u64;
+    let mut digits = 0;
+    while let digit @ ..=9 = text.get(digits)?.wrapping_sub(b'0') {
+        // A number that wraps has too many digits, and is refused below.
+        id = id.wrapping_mul(10).wrapping_add(digit.into());
+        digits += 1;
+    }
+
     let has_leading_zero = digits > 1 && text[0] == b'0';
     if digits == 0 || digits > MAX_ID_DIGITS || has_leading_zero {
         return None;
     }
-    text[digits..].strip_prefix(b",")
+    Some((Some(id), text[digits..].strip_prefix(b",")?))
 }
 
 /// Returns the length of the participant's name at the start of `text`. The name ends at a quote, at a backslash, and

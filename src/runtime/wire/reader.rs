@@ -81,6 +81,8 @@ pub struct Message<'a> {
     pub in_reply_to: Option<i64>,
     /// The message body, which is always a JSON object.
     pub body: Json<'a>,
+    /// The envelope's `id`. Maelstrom's network numbers all messages in the order in which they are sent.
+    pub(crate) id: Option<u64>,
     /// Whether the body has a `msg_id` or an `in_reply_to` that is not an `i64`, and so counts as absent.
     pub(crate) has_unusable_id: bool,
 }
@@ -101,11 +103,11 @@ impl Reader {
         assert!(buffer.len() >= len + PADDING, "a line must be followed by padding");
 
         // Fast path: with Maelstrom's usual envelope, only the body needs the parser.
-        if let Some(Envelope { src, dest, padded_body, body_len }) = Envelope::split(buffer, len) {
+        if let Some(Envelope { id, src, dest, padded_body, body_len }) = Envelope::split(buffer, len) {
             let mut tape = self.take_tape();
             let body = self.parse_body(padded_body, body_len, &mut tape);
             if let Some(body) = body
-                && let Ok(message) = &Message::from_body(src, dest, body)
+                && let Ok(message) = &Message::from_body(id, src, dest, body)
             {
                 let result = handle(Ok(message));
                 self.tape = tape.reset();
@@ -208,11 +210,13 @@ impl<'a> Message<'a> {
     fn from_nodes(nodes: &'a [Node<'a>]) -> Result<Self, &'static str> {
         let envelope = Json::from_nodes(nodes).and_then(Json::entries).ok_or("a message must be an object")?;
 
+        let mut id = None;
         let mut src = None;
         let mut dest = None;
         let mut body = None;
         for (key, value) in envelope {
             match key {
+                "id" => id = value.as_u64(),
                 "src" => src = value.as_str(),
                 "dest" => dest = value.as_str(),
                 "body" => body = Some(value),
@@ -223,12 +227,12 @@ impl<'a> Message<'a> {
         let src = src.ok_or("a message must have a string field \"src\"")?;
         let dest = dest.ok_or("a message must have a string field \"dest\"")?;
         let body = body.ok_or("a message must have a body")?;
-        Self::from_body(src, dest, body)
+        Self::from_body(id, src, dest, body)
     }
 
     /// Reads the type and the IDs from a body. The type is empty if it is missing or is not a string.
     #[inline]
-    fn from_body(src: &'a str, dest: &'a str, body: Json<'a>) -> Result<Self, &'static str> {
+    fn from_body(id: Option<u64>, src: &'a str, dest: &'a str, body: Json<'a>) -> Result<Self, &'static str> {
         let entries = body.entries().ok_or("a message's body must be an object")?;
 
         let mut kind = None;
@@ -249,7 +253,7 @@ impl<'a> Message<'a> {
                 _ => {}
             }
         }
-        Ok(Self { src, dest, kind: kind.unwrap_or_default(), msg_id, in_reply_to, body, has_unusable_id })
+        Ok(Self { src, dest, kind: kind.unwrap_or_default(), msg_id, in_reply_to, body, id, has_unusable_id })
     }
 }
 

@@ -74,6 +74,15 @@ impl<'s, 'o, F: Formatter + Copy> Serializer for Dispatch<'s, 'o, F> {
         Ok(List { out: self.out, format: self.format })
     }
 
+    /// Writes the usual sum of a counter like any other integer.
+    #[inline]
+    fn serialize_i128(self, number: i128) -> Result<()> {
+        match i64::try_from(number) {
+            Ok(small) => self.serialize_i64(small),
+            Err(_) => serde_json::Serializer::with_formatter(self.out, self.format).serialize_i128(number),
+        }
+    }
+
     integers! {
         serialize_i8(i8) => write_signed;
         serialize_i16(i16) => write_signed;
@@ -87,7 +96,6 @@ impl<'s, 'o, F: Formatter + Copy> Serializer for Dispatch<'s, 'o, F> {
 
     forward! {
         serialize_bool(value: bool) -> ();
-        serialize_i128(value: i128) -> ();
         serialize_u128(value: u128) -> ();
         serialize_f32(value: f32) -> ();
         serialize_f64(value: f64) -> ();

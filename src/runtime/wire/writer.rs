@@ -46,6 +46,12 @@ impl serde::ser::Error for Unwritable {
 }
 
 impl Unwritable {
+    /// Returns the error for a body with its own value for a field that the runtime sets.
+    #[cold]
+    pub(super) fn reserved(key: &str) -> Self {
+        Self(format!("the runtime sets `{key}`; rename that field, or remove it"))
+    }
+
     /// Logs that the message from `site` was not sent for this reason.
     #[cold]
     pub(crate) fn log(&self, site: Site) {
@@ -110,7 +116,7 @@ impl<'o> Line<'o> {
         Self { out, start, site: Some(Location::caller()) }
     }
 
-    /// Adds a field. Keys must be unique, and `type`, `msg_id` and `in_reply_to` are reserved.
+    /// Adds a field. Keys must be unique. A message with the key `type`, `msg_id` or `in_reply_to` is not sent.
     #[expect(clippy::needless_pass_by_value, reason = "lets callers write `field(\"count\", 1)` without a `&`")]
     #[inline]
     pub fn field(self, key: &str, value: impl Encode) -> Self {
@@ -150,6 +156,9 @@ impl<'o> Line<'o> {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "see `begin`")]
     fn key(&mut self, key: &str) {
+        if matches!(key, "type" | "msg_id" | "in_reply_to") {
+            self.reject_field(key, &Unwritable::reserved(key));
+        }
         self.out.extend_from_slice(b",\"");
         write_text(self.out, key);
         self.out.extend_from_slice(b"\":");
@@ -281,6 +290,16 @@ mod tests {
         let mut out = Vec::new();
         value.encode(&mut out).expect("the value is serializable");
         String::from_utf8(out).expect("JSON is UTF-8")
+    }
+
+    #[test]
+    fn a_line_with_a_field_that_the_runtime_sets_is_not_sent() {
+        for (key, is_sent) in [("type", false), ("msg_id", false), ("in_reply_to", false), ("id", true)] {
+            let mut out = Vec::new();
+            Line::begin(&mut out, b"", b"n1", "ping").field(key, 1).end();
+            Line::begin(&mut out, b"", b"n1", "ping").field_with(key, |text| text.push(b'1')).end();
+            assert_eq!(!out.is_empty(), is_sent, "{key}");
+        }
     }
 
     #[test]

@@ -173,29 +173,81 @@ enum Outgoing {
     Merge(Counts),
 }
 
-#[test]
-fn an_id_that_the_runtime_replaces_is_reported_once_for_each_place() {
-    let bodies = [
-        ("msg_id", Outgoing::Gossip { msg_id: Some(5) }),
-        ("msg_id", Outgoing::Gossip { msg_id: Some(REQUEST_ID) }),
-        ("in_reply_to", Outgoing::Ack { in_reply_to: Some(5) }),
-        ("msg_id", Outgoing::Merge(Counts::from([("msg_id".to_owned(), 5)]))),
-    ];
-    for (name, body) in bodies {
-        let mut sender = Sender::new();
-        let warnings = [PATHS, PATHS].concat().into_iter().map(|path| {
-            let (sent, log) = logged(|| sender.post(path, body.clone()));
-            let arrived: Value = receive(&sent).expect("the message is sent");
-            assert_eq!(arrived.get("msg_id").is_some(), path == Path::Call, "{sent}");
-            assert_eq!(arrived.get("in_reply_to").cloned(), (path == Path::Reply).then(|| json!(REQUEST_ID)));
-            log.lines().filter(|line| line.contains(&format!("`{name}`")) && line.contains("round_trips.rs")).count()
-        });
-        assert_eq!(warnings.collect::<Vec<_>>(), [1, 1, 1, 0, 0, 0]);
+#[derive(Clone, Serialize)]
+#[serde(tag = "type")]
+enum OutgoingTagged {
+    Gossip {
+        msg_id: u64,
+    },
+    Merge(Counts),
+    Flattened {
+        in_reply_to: u64,
+        #[serde(flatten)]
+        rest: Counts,
+    },
+}
+
+/// A body that a proxy has received, with a field that it adds.
+#[derive(Clone, Serialize)]
+struct Extended<T> {
+    #[serde(flatten)]
+    added: T,
+    #[serde(flatten)]
+    received: Value,
+}
+
+/// Asserts that a body reaches a peer on no path, and that the log or the error reply names `field`.
+fn assert_refused(field: &str, body: &(impl Serialize + Clone + 'static)) {
+    for path in PATHS {
+        let (sent, log) = logged(|| Sender::new().post(path, body.clone()));
+        assert!(sent.is_empty() || sent.contains(r#""type":"error""#), "{sent}");
+        assert!(format!("{sent}{log}").contains(&format!("the runtime sets `{field}`")), "{path:?}: {sent}{log}");
     }
 }
 
 #[test]
-fn a_null_id_or_the_right_in_reply_to_is_not_reported() {
+fn a_struct_or_a_variant_with_an_id_of_its_own_is_refused() {
+    #[derive(Clone, Serialize)]
+    struct Header {
+        msg_id: u64,
+    }
+
+    let counts = Counts::from([("msg_id".to_owned(), 5)]);
+    assert_refused("msg_id", &Outgoing::Gossip { msg_id: Some(5) });
+    assert_refused("msg_id", &Outgoing::Gossip { msg_id: Some(REQUEST_ID) });
+    assert_refused("in_reply_to", &Outgoing::Ack { in_reply_to: Some(5) });
+    assert_refused("msg_id", &Outgoing::Merge(counts.clone()));
+    assert_refused("msg_id", &OutgoingTagged::Gossip { msg_id: 5 });
+    assert_refused("msg_id", &OutgoingTagged::Merge(counts));
+    assert_refused("in_reply_to", &OutgoingTagged::Flattened { in_reply_to: 5, rest: Counts::new() });
+    assert_refused("msg_id", &Extended { added: Header { msg_id: 5 }, received: json!({"type": "read"}) });
+}
+
+#[test]
+fn the_ids_of_a_received_map_are_replaced_without_a_warning() {
+    #[derive(Clone, Serialize)]
+    struct Hops {
+        hops: u8,
+    }
+
+    fn assert_replaced(body: &(impl Serialize + Clone + 'static)) {
+        for path in PATHS {
+            let (sent, log) = logged(|| Sender::new().post(path, body.clone()));
+            let arrived: Value = receive(&sent).expect("the message is sent");
+            assert!(arrived["key"] == 1 && !log.contains("msg_id") && !log.contains("in_reply_to"), "{sent}{log}");
+            assert_eq!(arrived.get("msg_id").is_some_and(|id| id != 5), path == Path::Call, "{sent}");
+            assert_eq!(arrived.get("in_reply_to").cloned(), (path == Path::Reply).then(|| json!(REQUEST_ID)));
+        }
+    }
+
+    let received = json!({"type": "read", "msg_id": 5, "in_reply_to": 6, "key": 1});
+    assert_replaced(&received);
+    assert_replaced(&BTreeMap::from([("type", json!("read")), ("msg_id", json!(5)), ("key", json!(1))]));
+    assert_replaced(&Extended { added: Hops { hops: 1 }, received });
+}
+
+#[test]
+fn a_null_id_or_the_right_in_reply_to_is_accepted() {
     for body in [Outgoing::Gossip { msg_id: None }, Outgoing::Ack { in_reply_to: Some(REQUEST_ID) }] {
         let (sent, log) = logged(|| Sender::new().post(Path::Reply, body));
         assert_eq!(log, "");

@@ -67,3 +67,42 @@ fn a_snapshot_or_a_record_of_another_type_is_an_error_and_is_not_skipped() {
 fn a_value_that_could_not_be_recovered_is_not_acknowledged() {
     stored_by(|node| node.persist_json(u128::MAX));
 }
+
+#[test]
+fn a_float_that_is_not_finite_is_refused_in_any_part_of_a_record_or_a_snapshot() {
+    #[derive(Serialize)]
+    struct Newtype(f64);
+    #[derive(Serialize)]
+    struct Pair((), f64);
+    #[derive(Serialize)]
+    struct Fields {
+        float: f64,
+    }
+    #[derive(Serialize)]
+    enum Variant {
+        Newtype(f64),
+        Pair((), f64),
+        Fields { float: f64 },
+    }
+
+    let actions: [fn(&Context<Scripted>); 11] = [
+        |node| node.persist_json(f64::INFINITY),
+        |node| node.persist_json(Some(f32::NEG_INFINITY)),
+        |node| node.persist_snapshot_json(vec![1.0, f64::NAN]),
+        |node| node.persist_json((u128::MIN, f64::NAN)),
+        |node| node.persist_json(BTreeMap::from([("key", f64::NAN)])),
+        |node| node.persist_json(Newtype(f64::NAN)),
+        |node| node.persist_json(Pair((), f64::NAN)),
+        |node| node.persist_json(Fields { float: f64::NAN }),
+        |node| node.persist_json(Variant::Newtype(f64::NAN)),
+        |node| node.persist_json(Variant::Pair((), f64::NAN)),
+        |node| node.persist_json(Variant::Fields { float: f64::NAN }),
+    ];
+    for (index, action) in actions.into_iter().enumerate() {
+        let panic = std::panic::catch_unwind(|| stored_by(action)).expect_err(&format!("action {index} panics"));
+        assert!(panic.downcast_ref::<String>().is_some_and(|text| text.contains("must be finite")), "{index}");
+    }
+
+    let stored = stored_by(|node| node.persist_json((None::<f64>, f64::MAX, "null", 1_i128)));
+    assert_eq!(stored.replay_json(), Ok(vec![(None::<f64>, f64::MAX, "null".to_owned(), 1_i128)]));
+}

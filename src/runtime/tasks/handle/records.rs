@@ -35,8 +35,8 @@ impl<A: 'static> Context<A> {
     /// returns the value after a restart.
     ///
     /// # Panics
-    /// Panics if the value cannot be written as JSON, has an integer beyond 64 bits, or is nested more than 126 deep.
-    /// The node could not recover its state without the record.
+    /// Panics if the value cannot be written as JSON, has an infinity, a NaN or an integer beyond 64 bits, or is nested
+    /// more than 126 deep. The node could not recover its state without the record.
     #[track_caller]
     pub fn persist_json(&self, record: impl Serialize) {
         self.persist_as(Command::Persist, &record);

@@ -1,0 +1,164 @@
+//! Tests nodes that restart under Maelstrom: the requests that have waited for them, and Raft without disks.
+
+use gossip_gloomers::node::Node;
+use gossip_gloomers::nodes::{Broadcast, LinKv};
+use gossip_gloomers::time::Duration;
+use serde_json::{Value, json};
+use test_support::bare_node::BareNode;
+use test_support::host::{Host, init, line};
+use test_support::protocol::{self, SentMessage};
+
+use crate::round_trips::logged;
+
+/// Gives a line of [`line`] another `id`.
+fn numbered(id: u64, line: &str) -> String {
+    line.replace(r#""id":41"#, &format!(r#""id":{id}"#))
+}
+
+#[test]
+fn only_a_clients_request_that_was_sent_before_init_and_arrives_after_it_is_ignored() {
+    // The runtime parses the envelope of the second and third body on another path.
+    for body in [
+        r#"{"type":"read","msg_id":2}"#,
+        r#"{"type":"read","msg_id":2,"a":"\n"}"#,
+        r#"{"type":"read","msg_id":2},"a":1"#,
+    ] {
+        let mut host = Host::<Broadcast>::new();
+        host.deliver(&numbered(899, &line("c1", "n0", body)));
+        let sent = host.deliver(&numbered(900, &init("c0", "n0", &["n0", "n1"])));
+        assert!(sent.iter().any(|message| message.dest == "c1"), "a request before init waits for it");
+
+        let mut is_answered = |src: &str, line: &str| {
+            host.deliver(line).iter().any(|reply| reply.dest == src && reply.kind() == "read_ok")
+        };
+        for (id, src, expected) in
+            [(901, "c2", true), (1000, "c2", true), (899, "c2", false), (99, "c2", false), (899, "n1", true)]
+        {
+            assert_eq!(is_answered(src, &numbered(id, &line(src, "n0", body))), expected, "{id} from {src}: {body}");
+        }
+        assert!(is_answered("c2", &line("c2", "n0", body).replace(r#""id":41,"#, "")));
+    }
+}
+
+/// Lin-kv nodes without disks, on a network without delays that has a lin-kv service.
+struct Cluster {
+    nodes: Vec<BareNode<LinKv>>,
+    starts: u64,
+    /// The value of the one key that the service holds.
+    claimed: Option<Value>,
+    /// The number of the service's next responses that are lost.
+    lost_responses: usize,
+}
+
+impl Cluster {
+    fn new(size: usize) -> Self {
+        let mut cluster = Self { nodes: Vec::new(), starts: 0, claimed: None, lost_responses: 0 };
+        cluster.nodes = (0..size).map(|index| cluster.new_node(index, size)).collect();
+        cluster
+    }
+
+    fn new_node(&mut self, index: usize, size: usize) -> BareNode<LinKv> {
+        self.starts += 1;
+        let mut node = BareNode::incarnation(self.starts << 32, self.starts, <LinKv as Node>::Options::default());
+        node.feed(init("c0", &format!("n{index}"), &["n0", "n1", "n2"][..size]).as_bytes());
+        node.output().clear();
+        node
+    }
+
+    fn restart(&mut self, index: usize) {
+        self.nodes[index] = self.new_node(index, self.nodes.len());
+    }
+
+    /// Runs the cluster for five seconds, and returns the replies to clients.
+    fn run(&mut self) -> Vec<SentMessage> {
+        let mut replies = Vec::new();
+        for _ in 0..500 {
+            for index in 0..self.nodes.len() {
+                self.nodes[index].advance(Duration::from_millis(10), |_| {});
+                for message in protocol::messages(&std::mem::take(self.nodes[index].output())) {
+                    let src = format!("n{index}");
+                    if message.dest == "lin-kv" {
+                        self.serve(index, &message);
+                    } else if let Some(peer) = message.dest.strip_prefix('n') {
+                        let line = line(&src, &message.dest, &json!(message.body).to_string());
+                        self.nodes[peer.parse::<usize>().expect("an index")].feed(line.as_bytes());
+                    } else {
+                        replies.push(message);
+                    }
+                }
+            }
+        }
+        replies
+    }
+
+    /// Executes a compare-and-set that creates its key.
+    fn serve(&mut self, index: usize, cas: &SentMessage) {
+        let mut response = json!({"type": "error", "code": 22});
+        if self.claimed.as_ref().is_none_or(|value| *value == cas.body["from"]) {
+            self.claimed = Some(cas.body["to"].clone());
+            response = json!({"type": "cas_ok"});
+        }
+        if self.lost_responses > 0 {
+            self.lost_responses -= 1;
+            return;
+        }
+        response["in_reply_to"] = cas.body["msg_id"].clone();
+        self.nodes[index].feed(line("lin-kv", &format!("n{index}"), &response.to_string()).as_bytes());
+    }
+
+    /// Lets the cluster settle, and returns the last node's reply to a request.
+    fn ask(&mut self, body: &str) -> SentMessage {
+        self.run();
+        let last = self.nodes.len() - 1;
+        self.nodes[last].feed(line("c1", &format!("n{last}"), body).as_bytes());
+        self.run().remove(0)
+    }
+}
+
+const WRITE: &str = r#"{"type":"write","key":0,"value":1,"msg_id":1}"#;
+const READ: &str = r#"{"type":"read","key":0,"msg_id":2}"#;
+
+#[test]
+fn a_raft_cluster_whose_nodes_were_all_killed_refuses_requests_and_logs_why() {
+    for size in 1..=3 {
+        let mut cluster = Cluster::new(size);
+        assert_eq!(cluster.ask(WRITE).kind(), "write_ok");
+        for index in 0..size {
+            cluster.restart(index);
+        }
+        let (codes, log) = logged(|| [READ, WRITE].map(|body| cluster.ask(body).code()));
+        assert_eq!(codes, [Some(11); 2], "{size} nodes");
+        assert_eq!(log.matches("killed without --data-dir").count(), 1, "{log}");
+    }
+}
+
+#[test]
+fn a_raft_cluster_keeps_its_data_while_its_nodes_are_killed_one_at_a_time() {
+    let mut cluster = Cluster::new(3);
+    assert_eq!(cluster.ask(WRITE).kind(), "write_ok");
+    for index in 0..3 {
+        cluster.restart(index);
+        assert_eq!(cluster.ask(READ).integer("value"), Some(1), "after n{index}");
+    }
+}
+
+#[test]
+fn a_raft_cluster_starts_although_responses_to_its_claim_are_lost() {
+    for size in [1, 3] {
+        let mut cluster = Cluster::new(size);
+        cluster.lost_responses = 3;
+        assert_eq!(cluster.ask(WRITE).kind(), "write_ok", "{size} nodes");
+    }
+}
+
+#[test]
+fn a_raft_cluster_starts_although_its_first_node_is_killed_after_its_claim() {
+    let mut cluster = Cluster::new(3);
+    cluster.lost_responses = usize::MAX;
+    cluster.run();
+    assert!(cluster.claimed.is_some());
+
+    cluster.lost_responses = 0;
+    cluster.restart(0);
+    assert_eq!(cluster.ask(WRITE).kind(), "write_ok");
+}
