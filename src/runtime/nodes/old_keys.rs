@@ -21,8 +21,9 @@ pub(super) fn check_distinct<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Result
         if first != key {
             let [first, second] = [first, key].map(|text| ErrorText(&String::from_utf8_lossy(text)).to_string());
             return Err(format!(
-                "an earlier release stored separate values for the keys {first} and {second}, which are equal; use \
-                 that release to copy the values that you need into a new directory"
+                "the log of an earlier release has writes to the keys {first} and {second}, which are now equal; run \
+                 that release until its nodes have caught up, and if both keys still exist, copy the values that you \
+                 need into new directories"
             ));
         }
     }

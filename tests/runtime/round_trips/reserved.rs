@@ -230,6 +230,11 @@ fn the_ids_of_a_received_map_are_replaced_without_a_warning() {
         hops: u8,
     }
 
+    #[derive(Clone, Serialize)]
+    struct Typed {
+        r#type: &'static str,
+    }
+
     fn assert_replaced(body: &(impl Serialize + Clone + 'static)) {
         for path in PATHS {
             let (sent, log) = logged(|| Sender::new().post(path, body.clone()));
@@ -244,6 +249,7 @@ fn the_ids_of_a_received_map_are_replaced_without_a_warning() {
     assert_replaced(&received);
     assert_replaced(&BTreeMap::from([("type", json!("read")), ("msg_id", json!(5)), ("key", json!(1))]));
     assert_replaced(&Extended { added: Hops { hops: 1 }, received });
+    assert_replaced(&Extended { added: Typed { r#type: "read" }, received: json!({"msg_id": 5, "key": 1}) });
 }
 
 #[test]

@@ -26,11 +26,12 @@ fn polled_bytes(a: &[usize], b: &[usize]) -> usize {
         topics.all[index] = topic(sizes);
     }
 
-    let mut line = br#"{"src":"c1","dest":"n0","body":{"type":"poll","a":0,"b":0}}"#.to_vec();
+    let mut line = br#"{"src":"c1","dest":"n0","body":{"a":0,"b":0}}"#.to_vec();
     let length = line.len();
     line.resize(length + PADDING, 0);
     Reader::default().read(&mut line, length, |envelope| {
-        let offsets = envelope.expect("the line is a valid message").body.entries().expect("the body is an object");
+        let offsets =
+            decode_offsets(envelope.expect("the line is a valid message").body).expect("the body has offsets");
         let mut out = Vec::new();
         topics.write_polled(&mut out, offsets, &mut Vec::new());
         out.len()
