@@ -57,7 +57,7 @@ pub(crate) fn call(is_ready: bool, blocking: Blocking, now: Time) -> WaitOutcome
 pub(crate) enum WakeReason {
     #[default]
     Nothing,
-    /// A thread has run, a timer has expired, or network traffic has arrived.
+    /// A thread has run, a timer has expired, network traffic has arrived, or the node's output has been read.
     Activity,
     /// The tracer's caller has written to the node's stdin.
     Input,
