@@ -40,6 +40,8 @@ pub struct Launch {
     pub call_logs: Option<PathBuf>,
     /// The nodes' data folders, which survive restarts.
     pub folders: Folders,
+    /// The working directory in real time. Each test has a new one, so that it cannot find the files of another.
+    pub working_folder: Folders,
     /// Whether each node also receives its data folder as `--data-dir`.
     pub durable: bool,
     /// The folder that receives the other files that the nodes have written in virtual time; `None` to discard them.
@@ -76,6 +78,7 @@ impl Launch {
             log_stderr: false,
             call_logs: None,
             folders: Folders::temporary(),
+            working_folder: Folders::temporary(),
             durable: false,
             files: None,
             client: None,
@@ -86,13 +89,18 @@ impl Launch {
         }
     }
 
-    /// Starts a node in the system's temporary directory. It has piped standard streams, and its own process group so
-    /// that its subprocesses can be killed with it. `assertions` is the file to which it writes its assertions.
+    /// Starts a node in the test's working directory. It has piped standard streams, and its own process group so that
+    /// its subprocesses can be killed with it. `assertions` is the file to which it writes its assertions.
     pub(in crate::cluster) fn spawn(
         &self,
         name: &str,
         assertions: Option<&Path>,
     ) -> io::Result<(process::Child, ExecMode)> {
+        let working_folder = self.working_folder.root();
+        std::fs::create_dir_all(working_folder).map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot create the folder {}: {error}", working_folder.display()))
+        })?;
+
         let folder = self.folders.of(name);
         // Ignore errors: most nodes never use the folder, and those that do will report the problem themselves.
         std::fs::create_dir_all(&folder).ok();
@@ -100,7 +108,7 @@ impl Launch {
             if let Some(file) = assertions {
                 command.env(OUTPUT_VARIABLE, file);
             }
-            command.current_dir(std::env::temp_dir());
+            command.current_dir(working_folder);
             self.prepare(name, &folder, command);
         })
     }

@@ -6,7 +6,7 @@ use test_support::run::Folder;
 use test_support::skip::skip;
 use test_support::{built, executables, tools};
 
-use super::{CD_TO_SCRIPT_FOLDER, SOURCES, can_trace};
+use super::{SOURCES, can_trace};
 
 /// Returns an empty temporary folder, and the executable of the program `name` from `tests/programs`. All tests share
 /// the executable.
@@ -38,11 +38,11 @@ pub(super) fn program(name: &str) -> Option<(Folder, PathBuf)> {
         "java" => {
             let class = source.file_stem().expect("the file is named after its class").display();
             let compile = r#"javac -J-XX:TieredStopAtLevel=1 -d . "$1""#;
-            build("javac", &format!("{compile} && {}", launcher(&format!("java {class}"))), &[name])
+            build("javac", &format!("{compile} && {}", launcher(&format!("java -cp {SCRIPT_FOLDER} {class}"))), &[name])
         }
         "ts" => {
             let compile = r#""$TOOL" --format=esm --log-level=error "$1" >node.mjs"#;
-            build(ESBUILD, &format!("{compile} && {}", launcher("node node.mjs")), &[name])
+            build(ESBUILD, &format!("{compile} && {}", launcher(&format!("node {SCRIPT_FOLDER}/node.mjs"))), &[name])
         }
         // The only Rust program that is built this way is an example of this crate.
         "rs" => built::example("first_node"),
@@ -51,9 +51,12 @@ pub(super) fn program(name: &str) -> Option<(Folder, PathBuf)> {
     Some((Folder::new(), executable))
 }
 
-/// Returns a shell command that writes the script `node`, which runs `command` in the script's folder.
+/// The expression by which the launchers of docs/getting-started.md find their own folder.
+const SCRIPT_FOLDER: &str = r#""$(dirname "$0")""#;
+
+/// Returns a shell command that writes the script `node`, which runs `command`.
 fn launcher(command: &str) -> String {
-    format!("cat >node <<'END'\n#!/bin/sh\n{CD_TO_SCRIPT_FOLDER} && exec {command}\nEND\nchmod +x node")
+    format!("cat >node <<'END'\n#!/bin/sh\nexec {command}\nEND\nchmod +x node")
 }
 
 /// The shell command that builds a Go program, for [`build`].
