@@ -21,6 +21,7 @@ mod unwind;
 mod unwind_tables;
 
 use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -263,14 +264,16 @@ fn is_executable_named(file_name: &str, name: &str) -> bool {
 }
 
 /// Writes a stopped process to the core file `path`, and returns the path of its executable. `threads` has the ID and
-/// the registers of each thread. Debuggers select the first thread.
+/// the registers of each thread. Debuggers select the first thread. The file must be new, and only its owner can read
+/// it.
 ///
 /// # Errors
 ///
 /// Fails if the process cannot be read or the file cannot be written.
 pub fn write_core_file(pid: i32, threads: &[(i32, &[u64])], path: &Path) -> io::Result<PathBuf> {
     let process = Process::open(pid)?;
-    core_file::write(&process, threads, &std::fs::File::create(path)?)?;
+    let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    core_file::write(&process, threads, &file)?;
     Ok(process.executable()?.path.clone())
 }
 

@@ -93,7 +93,13 @@ fn a_program_that_fails_can_be_saved_for_a_debugger() {
     let node = built::example("node_with_bugs");
     let options = format!("-w echo --node-count 1 --time-limit 3 --virtual-time --seed 1 --bin '{}'", node.display());
     shell.expect(&format!("gloomers test {options} -- lies"), 1, "node_with_bugs.rs:");
-    shell.expect("gloomers debug --op 0 && test -s store/latest/n0-*.core", 0, "To inspect n0");
+
+    // A core file holds the environment, so it stays out of the run's folder, and only its owner can read it.
+    let debug = "mkdir tmp && TMPDIR=$PWD/tmp gloomers debug --op 0 && test -s tmp/*/n0-*.core";
+    shell.expect(debug, 0, "To inspect n0");
+    shell.expect("ls -l tmp/*/n0-*.core", 0, "-rw-------");
+    shell.expect("ls -l tmp", 0, "drwx------");
+    shell.expect("find store -name '*.core' | grep core", 1, "");
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! `gloomers debug`: replays a stored run up to an instant, and saves one node there as a core file for a debugger.
 
+use std::fs::DirBuilder;
 use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
@@ -135,7 +137,14 @@ fn save_node(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Re
     };
 
     let _activity = activity.then("replaying the test");
-    let files = cores::write(&config, &evidence, host_index, stop.instant, &core_path(folder, node, &stop))?;
+    let core_folder = private_folder()?;
+    let prefix = core_folder.join(format!("{}-{}", file_name(node), stop.name));
+    let written = cores::write(&config, &evidence, host_index, stop.instant, &prefix);
+    if written.is_err() {
+        std::fs::remove_dir_all(&core_folder).ok();
+    }
+    let files = written?;
+
     let summary = format!("The replay stopped {}. To inspect {node} at that instant, run:", stop.description);
     Ok(SavedNode { summary, files })
 }
@@ -155,17 +164,13 @@ fn node_to_save<'a>(
     }
 }
 
-/// Returns the path within a run's `folder` after which the core files of `node` are named.
-fn core_path(folder: &Path, node: &str, stop: &StopPoint<'_>) -> PathBuf {
-    // The next test moves the link `latest`, which would break the printed command.
-    follow_link(folder).join(format!("{}-{}", file_name(node), stop.name))
-}
-
-/// Returns the target of a symbolic link, and any other path as it is.
-fn follow_link(path: &Path) -> PathBuf {
-    match path.read_link() {
-        Ok(target) => path.with_file_name(target),
-        Err(_) => path.to_owned(),
+/// Creates a folder for core files that only its owner can read. A core file holds the node's environment, which may
+/// have secrets, so it does not belong in the run's folder, which users share.
+fn private_folder() -> Result<PathBuf, CoreError> {
+    let path = std::env::temp_dir().join(format!("gloomers-core-{:016x}", rand::random::<u64>()));
+    match DirBuilder::new().mode(0o700).create(&path) {
+        Ok(()) => Ok(path),
+        Err(source) => Err(CoreError::Io { path, source }),
     }
 }
 

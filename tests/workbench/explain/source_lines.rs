@@ -191,7 +191,9 @@ fn assert_debugger_shows_the_wrong_reply(program: Option<Program>, debugger: &st
         return;
     }
     program.test("lies");
-    let printed = program.folder.run("debug --op 5").stdout;
+    let mut debug = program.folder.command();
+    debug.args(["debug", "--op", "5"]).env("TMPDIR", program.folder.path());
+    let printed = test_support::run::Outcome::of(&mut debug).stdout;
     let command = printed.lines().last().filter(|line| line.starts_with(debugger)).expect(&printed);
     let output = binary::shell(program.folder.path(), &script.replace("COMMAND", command)).output();
     let output = output.expect("a shell");
