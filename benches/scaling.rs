@@ -63,7 +63,7 @@ impl Case {
     fn checker_options(&self) -> Vec<&str> {
         let mut options = vec!["-w", self.workload];
         if let Some(model) = self.model {
-            // Without `--strict`, a test passes if only checks that Maelstrom lacks find an anomaly.
+            // Without `--strict`, some anomalies that Maelstrom does not look for are only warnings.
             options.extend(["--consistency-models", model, "--strict"]);
         }
         options

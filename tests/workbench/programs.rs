@@ -13,6 +13,7 @@ mod client_programs;
 mod clients;
 mod clock_back;
 mod dead_threads;
+mod default_verdict;
 mod disks;
 mod durability;
 mod early_ends;
@@ -149,7 +150,7 @@ fn shared_folder() -> Option<tempfile::TempDir> {
     tempfile::tempdir_in("/var/tmp").inspect_err(|_| skip("files outside a run", "/var/tmp")).ok()
 }
 
-/// The command with which docs/getting-started.md starts a node's launcher script.
+/// The command with which a script changes to its own folder.
 const CD_TO_SCRIPT_FOLDER: &str = "cd \"$(dirname \"$0\")\"";
 
 /// Writes a shell script to `folder` and returns its path.

@@ -93,7 +93,7 @@ pub trait CheckReport: Any + fmt::Debug + Send + Sync {
     }
 
     /// Returns the violations of properties that the user explicitly requested but that Maelstrom does not check.
-    /// `gloomers check` counts these violations even without `--strict`.
+    /// These violations count even without `--strict`.
     fn requested_violations(&self) -> Vec<Violation> {
         Vec::new()
     }

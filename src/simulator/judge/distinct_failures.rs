@@ -84,8 +84,7 @@ fn crashed_test_failures(outcome: &Outcome, invalid_history: Option<&Assessment>
 
 /// Returns a failure for each violation of each failed check, causes first. Omits a check that follows from another.
 fn check_failures(outcome: &Outcome, assessment: &Assessment) -> Vec<Failure> {
-    // A caveat fails a regression test even without `--strict`.
-    let mut failed_checks: Vec<_> = assessment.failed().chain(assessment.caveats()).collect();
+    let mut failed_checks: Vec<_> = assessment.failed_or_cut_short().collect();
     failed_checks.sort_by_key(|it| it.check.row().rank);
 
     let mut failures = Vec::new();

@@ -8,8 +8,8 @@ use super::{Assessment, Failure, FailureKind, Judgement, KnownKinds, Mode, Need,
 use crate::nemesis::{Fault, FaultSpans, SpanKind};
 use crate::runner::{NoVerdict, Outcome, TestConfig};
 
-/// The verdict on one run of a swarm or a regression test. Unlike in a plain test, a [caveat](Assessment::caveat) fails
-/// the run, and a pass needs evidence.
+/// The verdict on one run of a swarm or a regression test. Unlike in a plain test, a run that was cut short fails,
+/// and a pass needs evidence that the run could have shown the bug.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RunVerdict {
     Passed {

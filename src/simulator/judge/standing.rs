@@ -19,7 +19,7 @@ impl Assessment {
     /// early:
     ///
     /// 1. `Invalid`: one of Maelstrom's checks failed.
-    /// 2. `Missed`: another check failed, or the run has a caveat, such as a message flood.
+    /// 2. `Missed`: another check failed, or the run was cut short.
     /// 3. `Unknown`: a check could not decide.
     /// 4. `Met`: all checks that affect the verdict passed.
     pub fn standing(&self) -> RunStanding<'_> {
@@ -28,7 +28,7 @@ impl Assessment {
         }
 
         // A cause has a lower rank than its effects, so this picks the most likely cause.
-        if let Some(outcome) = self.failed().chain(self.caveats()).min_by_key(|it| it.check.row().rank) {
+        if let Some(outcome) = self.failed_or_cut_short().min_by_key(|it| it.check.row().rank) {
             return RunStanding::Missed(outcome);
         }
 

@@ -1,7 +1,8 @@
 //! Judges a stored history for `gloomers check`.
 //!
-//! The verdict differs from Maelstrom's in three ways:
+//! The verdict differs from Maelstrom's in these ways:
 //!
+//! - Anomalies that Maelstrom does not look for count as in a plain test, and so do the findings that the run recorded.
 //! - If the checker had nothing to check, the verdict is unknown.
 //! - A read that contradicts the requested property makes the history invalid, even if Maelstrom does not check that
 //!   property.
@@ -19,7 +20,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_checker::quote::{one_line, quote};
 
-use super::check_outcome::{outcomes_to_edn, violation};
+use super::check_outcome::{RECORDED_CRASH, outcomes_to_edn, violation};
 use super::coverage::{self, CoverageGap};
 use super::{
     Assessment, Check, CheckOutcome, Note, Results, Standard, Subject, finality, result_checks, results, stored_notes,
@@ -55,14 +56,12 @@ pub struct RunFinding {
 impl RunFinding {
     /// Returns a check that repeats the recorded finding.
     fn outcome(&self) -> CheckOutcome {
-        let sentence = match &self.check {
-            Some(check) => format!("as recorded by the run's {} check: {}", quote(check), one_line(&self.why)),
-            None => one_line(&self.why).into_owned(),
+        let why = one_line(&self.why);
+        let finding = match &self.check {
+            Some(check) => violation("recorded", format!("as recorded by the run's {} check: {why}", quote(check))),
+            None => violation(RECORDED_CRASH, why.into_owned()),
         };
-        CheckOutcome {
-            result: self.verdict.into(),
-            ..CheckOutcome::of(Check::Run, &[violation("recorded", sentence)], &[])
-        }
+        CheckOutcome { result: self.verdict.into(), ..CheckOutcome::of(Check::Run, &[finding], &[]) }
     }
 }
 

@@ -18,12 +18,13 @@ use crate::workload::{Data, WorkloadKind, shape};
 
 /// The extra operation fields that are not reported as unused: a checker reads them, or Maelstrom records them without
 /// any effect on the verdict.
-const KNOWN_FIELDS: [&str; 10] = [
+const KNOWN_FIELDS: [&str; 11] = [
     "key",
     "final?",
     commits::LISTED,
     commits::NODE,
     commits::ATTEMPTED,
+    commits::RECOVERED,
     "exception",
     "node",
     "poll-ms",

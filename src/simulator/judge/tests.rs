@@ -125,26 +125,16 @@ fn a_cluster_that_still_reads_but_no_longer_writes_makes_no_progress() {
 }
 
 #[test]
-fn without_strict_a_stall_adds_a_caveat_to_maelstroms_verdict() {
+fn a_stall_fails_a_plain_test_that_maelstrom_passes() {
     let plain = assessed(&breaking(config(WorkloadKind::GSet, Rules::default()), Breakdown::Ignores, |_| true));
-    assert_eq!((plain.verdict, plain.strict_verdict(), plain.failure()), (Verdict::True, Verdict::False, None));
-    assert_eq!(
-        (plain.caveat().map(|caveat| caveat.check), plain.conclusion().word),
-        (Some(Check::Progress), "stalled")
-    );
-    assert!(
-        plain.strict_findings.iter().any(|finding| finding.anomaly_names() == ["no-final-read"]),
-        "{:?}",
-        plain.strict_findings
-    );
+    assert_eq!((failed(&plain), plain.results.maelstrom_verdict()), (vec![Check::Progress], Some(Verdict::True)));
 }
 
 #[test]
 fn a_stall_is_found_even_if_the_test_ends_soon_afterwards_during_a_partition() {
     for workload in WorkloadKind::MAELSTROM {
         let config = TestConfig { nemesis: vec![Fault::Partition], ..config(workload, Rules::default()) };
-        let has_stalled =
-            |config| assessed(&config).strict_findings.iter().any(|finding| finding.check == Check::Progress);
+        let has_stalled = |config| failed(&assessed(&config)).contains(&Check::Progress);
         assert!(has_stalled(breaking(config.clone(), Breakdown::Replies { code: 13 }, |_| true)), "{workload:?}");
         assert!(!has_stalled(config), "{workload:?}");
     }
@@ -167,9 +157,9 @@ fn a_register_that_declines_every_cas_is_excused_only_in_a_short_test() {
 }
 
 #[test]
-fn a_test_without_operations_is_inconclusive() {
+fn a_test_without_operations_is_unknown() {
     let idle = assessed(&TestConfig { rate: 0.0, ..config(WorkloadKind::Echo, Rules::default()) });
-    assert_eq!((idle.verdict, idle.conclusion().word), (Verdict::True, "inconclusive"));
+    assert_eq!((idle.verdict, idle.conclusion().word), (Verdict::Unknown, "unknown"));
 }
 
 #[test]

@@ -242,3 +242,15 @@ fn only_a_message_to_a_former_client_counts_as_a_late_reply() {
         assert_eq!(muted.late_reply, late, "{dest}");
     }
 }
+
+#[test]
+fn a_message_to_a_service_is_never_duplicated_at_random() {
+    let latency = Latency { shape: Shape::Constant, mean_ms: 0 };
+    let conditions = Conditions { latency, delivery: Delivery::Free, loss: 0.0, duplication: 1.0 };
+    let mut network = network_of(&["n0", "n1", "lin-kv"], conditions);
+    for (dest, receiver, copies) in [("n1", 1, 2), ("lin-kv", 2, 1)] {
+        send(&mut network, "n0", dest, "{}", Time::ZERO);
+        network.read_output(ms(60_000));
+        assert_eq!(ids(&mut network, receiver, ms(60_000)).len(), copies, "{dest}");
+    }
+}

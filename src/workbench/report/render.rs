@@ -9,7 +9,7 @@ use gossip_gloomers_checker::words::counted;
 use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::findings::SelectedFindings;
-use gossip_gloomers_simulator::judge::{Assessment, Check, Conclusion, Judgement};
+use gossip_gloomers_simulator::judge::{Assessment, Check, Judgement};
 use gossip_gloomers_simulator::network::{Muted, TrailingText};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::virtual_time_obstacle;
@@ -132,7 +132,7 @@ impl RunReport<'_> {
         };
         let mut suite = Suite::of_run(self.config, Some(seconds(self.outcome)), Some(assessment), broken, explained);
         suite.output.extend(self.operation_errors());
-        suite.output.extend(advisory_findings(assessment));
+        suite.output.extend(warnings(assessment));
         suite
     }
 
@@ -173,7 +173,7 @@ impl RunReport<'_> {
         remarks.extend(early_end_sentence(self.outcome));
 
         remarks.extend(describe_failed_checks(assessment));
-        remarks.extend(advisory_findings(assessment));
+        remarks.extend(warnings(assessment));
         remarks.extend(self.operation_errors());
         remarks.extend(visible_remarks(&extended.remarks));
         remarks
@@ -315,15 +315,6 @@ fn crashed_nodes(config: &TestConfig, outcome: &Outcome) -> String {
         count if count == config.nodes.len() => "every node".to_owned(),
         count => counted(count, "node"),
     }
-}
-
-/// Returns one sentence for each finding that does not affect the verdict, starting with the caveat.
-fn advisory_findings(assessment: &Assessment) -> impl Iterator<Item = String> {
-    let caveat = assessment.caveat().map(|caveat| {
-        let Conclusion { word, qualifier, .. } = assessment.conclusion();
-        format!("{word}{qualifier}: {}", caveat.why)
-    });
-    caveat.into_iter().chain(warnings(assessment))
 }
 
 fn visible_remarks(remarks: &[Remark]) -> impl Iterator<Item = String> {

@@ -231,7 +231,7 @@ fn counts_as_failure(finding: &Value, is_strict: bool) -> bool {
     let check = finding["check"].as_str().and_then(Check::named).expect("the name of a check");
     let row = finding["anomalies"][0].as_str().and_then(AnomalyRow::named);
     let is_certain = check == Check::Gloomers && row.is_some_and(AnomalyRow::misses_challenge);
-    is_strict || !check.is_strict() || check.is_caveat() || is_certain
+    is_strict || check == Check::Completed || is_certain || (!check.needs_strict() && check != Check::Gloomers)
 }
 
 /// Follows `count` mixes, every third of them a swarm. `.ci/thorough` starts at another seed each time.

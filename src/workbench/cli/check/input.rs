@@ -11,7 +11,7 @@ use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde_json::Value as Json;
 
-use super::recorded::{RecordedRun, read_edn};
+use super::recorded::{RecordedRun, logged_workload, read_edn};
 use crate::cli::notes::warn;
 use crate::cli::stored_history::{HISTORY_FILES, history_file};
 use crate::cli::stored_run::{self, RunError, folder_of};
@@ -25,6 +25,8 @@ pub(super) struct HistorySource {
     pub(super) name: String,
     /// The history file, or `None` for stdin.
     pub(super) file: Option<PathBuf>,
+    /// Whether the argument names a run's folder, rather than a history file.
+    pub(super) is_folder: bool,
     /// The journal beside the file, with its header. A Maelstrom run has none.
     messages: Result<(RunInfo, Journal), RunError>,
     /// The content of `results.json` beside the file, or null.
@@ -35,13 +37,19 @@ impl HistorySource {
     /// Finds the history that an argument names, and reads the journal beside it.
     pub(super) fn open(argument: &Path) -> Self {
         if argument == Path::new(STDIN) {
-            return Self { name: STDIN.to_owned(), file: None, messages: Err(RunError::NoRun), results: Json::Null };
+            return Self {
+                name: STDIN.to_owned(),
+                file: None,
+                is_folder: false,
+                messages: Err(RunError::NoRun),
+                results: Json::Null,
+            };
         }
         let file = history_file(argument.to_owned());
         let _activity = Activity::begin("reading the messages");
         let results = stored_run::results(folder_of(&file));
         let messages = stored_run::messages(&file, &results);
-        Self { name: file.display().to_string(), file: Some(file), messages, results }
+        Self { name: file.display().to_string(), file: Some(file), is_folder: argument.is_dir(), messages, results }
     }
 
     pub(super) fn folder(&self) -> Option<&Path> {
@@ -57,7 +65,7 @@ impl HistorySource {
     pub(super) fn workload(&self) -> Option<WorkloadKind> {
         match self.run_info() {
             Some(info) => Some(info.workload),
-            None => workload_of_folder(self.folder()?),
+            None => workload_of_folder(self.folder()?).or_else(|| logged_workload(self.folder()?)),
         }
     }
 

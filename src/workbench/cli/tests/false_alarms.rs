@@ -9,7 +9,7 @@ use gossip_gloomers_simulator::judge::Judgement;
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::correct_solutions::{Design, Reads, Visibility, Writer};
-use super::tapped_nodes::{config, run_and_judge};
+use super::tapped_nodes::{config, run_and_check, run_and_judge};
 use crate::cli::swarm::tests::swarm;
 
 const USUAL: Design = Design {
@@ -102,6 +102,27 @@ fn no_correct_solution_misses_its_challenge() {
     assert_never_missed(|challenge| vec![config(&format!("--challenge {challenge} {LIGHT_LOAD} --seed 1"))]);
 }
 
+/// Returns a test with the options of a challenge, but without its rules.
+fn plain_test(options: &str) -> TestConfig {
+    TestConfig { has_challenge_rules: false, ..config(&format!("--challenge {options}")) }
+}
+
+#[test]
+fn no_correct_solution_fails_a_plain_test() {
+    assert_never_missed(|challenge| vec![plain_test(&format!("{challenge} {LIGHT_LOAD} --seed 1"))]);
+}
+
+#[test]
+fn the_history_of_a_correct_solution_passes_gloomers_check() {
+    for &(name, design, challenges) in SOLUTIONS {
+        for challenge in challenges {
+            let test =
+                TestConfig { subject: design.nodes(), ..plain_test(&format!("{challenge} {LIGHT_LOAD} --seed 1")) };
+            assert_eq!(run_and_check(&test), Verdict::True, "{name}: {challenge}");
+        }
+    }
+}
+
 #[test]
 fn no_correct_solution_misses_a_test_that_ends_before_its_first_batch() {
     assert_never_missed(|challenge| vec![config(&format!("--challenge {challenge} --time-limit 400ms --seed 1"))]);
@@ -120,6 +141,7 @@ fn no_correct_solution_misses_its_challenge_in_thirty_seeds() {
     assert_never_missed(|challenge| {
         seeds.clone().map(|seed| TestConfig { seed, ..config(&format!("--challenge {challenge}")) }).collect()
     });
+    assert_never_missed(|challenge| seeds.clone().map(|seed| TestConfig { seed, ..plain_test(challenge) }).collect());
 }
 
 #[test]

@@ -3,12 +3,12 @@
 use std::ffi::OsString;
 use std::sync::{Arc, Mutex};
 
-use gossip_gloomers_checker::check::SearchBudget;
+use gossip_gloomers_checker::check::{CheckerOptions, SearchBudget, Verdict};
 use gossip_gloomers_runtime::engine::{EngineConfig, StateMachine};
 use gossip_gloomers_runtime::raft::checked::SharedInvariants;
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::simulated::{StartParams, cluster_with_starts};
-use gossip_gloomers_simulator::judge::{Judgement, execute_until, judge};
+use gossip_gloomers_simulator::judge::{Judgement, StoredRules, execute_until, judge, judge_stored};
 use gossip_gloomers_simulator::runner::{HostResources, NodeSource, TestConfig, Unwatched};
 
 use crate::cli::options::TestOptions;
@@ -47,6 +47,18 @@ pub(super) fn run_and_judge(config: &TestConfig) -> Judgement {
         Ok(outcome) => judge(&outcome, config, SearchBudget::Steps),
         Err(error) => Judgement::of_error(&error),
     }
+}
+
+/// Runs a test to its end, and returns the verdict of `gloomers check` on its history.
+pub(super) fn run_and_check(config: &TestConfig) -> Verdict {
+    let outcome = execute_until(config, &HostResources::default(), &mut Unwatched, &|_, _| false).expect("it starts");
+    let options = CheckerOptions {
+        availability: config.availability,
+        consistency_models: config.consistency_models.clone(),
+        has_one_node: config.nodes.len() == 1,
+        ..CheckerOptions::default()
+    };
+    judge_stored(config.workload, &outcome.history, &options, None, &StoredRules::default()).assessment.verdict
 }
 
 /// Returns the built-in nodes of a test, behind a tap.
