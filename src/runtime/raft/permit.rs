@@ -8,24 +8,11 @@
 
 use super::message::Ballot;
 use super::replica::Raft;
+use super::role::Permit;
 use crate::logging as log;
 use crate::node::Node;
 use crate::outbox::{Claim, Outbox};
 use crate::time::Time;
-
-/// Whether a replica that has every bootstrap vote may start the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) enum Permit {
-    /// The claim has succeeded, or the replica has a disk and needs none.
-    Granted,
-    Missing,
-    /// The replica is claiming the key with these epochs. `is_due` is set until it has sent the request.
-    Requested {
-        founders: Vec<u64>,
-        is_due: bool,
-    },
-    Refused,
-}
 
 impl Raft {
     /// Bootstraps the cluster, or asks for the permit to do so. Each repeated vote repeats the request.
