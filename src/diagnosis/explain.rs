@@ -451,7 +451,7 @@ pub struct ExplainedAnomalies {
     /// The number of explanations at the front of the list whose problems decide Maelstrom's verdict, or may have
     /// caused an anomaly that decides it.
     pub decisive: usize,
-    /// The number of explanations after the decisive ones that decide the verdict only with `--strict`.
+    /// The number of explanations after the decisive ones whose problems only the strict checks find.
     pub strict: usize,
     /// Whether the workload's checker found an anomaly.
     pub has_workload_anomalies: bool,

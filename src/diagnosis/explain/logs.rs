@@ -61,7 +61,7 @@ pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &KafkaReport) -
     }
     let mut explained = explain_findings(evidence, findings);
 
-    // Wrong commits fail a test with `--strict`, so they go between the decisive and the allowed anomalies.
+    // Wrong commits fail a test, but not in Maelstrom, so they go between the decisive and the allowed anomalies.
     let allowed = explained.explanations.split_off(explained.decisive);
     explained.explanations.extend(explain_wrong_commits(report));
     explained.explanations.extend(allowed);

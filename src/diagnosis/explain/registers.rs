@@ -33,7 +33,7 @@ pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &LinearizableRe
         Some(RegisterCase::new(evidence, key, violation).explain(&calls, &problems))
     });
 
-    // A vanished key affects the verdict only with `--strict`, so it is not counted as decisive.
+    // A vanished key does not affect Maelstrom's verdict, so it is not counted as decisive.
     if let Some(vanished) = report.vanished.first() {
         explained.explanations.extend(explain_vanished(evidence, vanished));
     }

@@ -229,7 +229,7 @@ impl fmt::Display for Note {
             ),
             Self::OnlyFailedCas => f.write_str(
                 "no read or cas succeeded. As in Knossos, a cas may fail in any state, so the only check was whether a \
-                 cas reported a written key as missing, which is a failure only with --strict",
+                 cas reported a written key as missing",
             ),
             Self::InitialValueAsNil(value) => {
                 write!(f, "the results show each read of the initial value {} as a read of nil", quoted(value))

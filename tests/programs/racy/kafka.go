@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// kafka serves logs that `add` appends to and `read` returns. It commits no offsets.
+// kafka serves logs that `add` appends to and `read` returns. Each commit of an offset is an entry in another log.
 func kafka(add func(key string, msg any) int, read func(key string) []any) handlers {
 	return handlers{
 		"send": func(request object) object {
@@ -26,7 +26,25 @@ func kafka(add func(key string, msg any) int, read func(key string) []any) handl
 			}
 			return object{"msgs": msgs}
 		},
-		"list_committed_offsets": func(object) object { return object{"offsets": object{}} },
+		"commit_offsets": func(request object) object {
+			for key, offset := range request["offsets"].(object) {
+				add("commits of "+key, offset)
+			}
+			return object{}
+		},
+		"list_committed_offsets": func(request object) object {
+			offsets := object{}
+			for _, key := range request["keys"].([]any) {
+				highest := -1.0
+				for _, offset := range read("commits of " + key.(string)) {
+					if offset.(float64) > highest {
+						highest = offset.(float64)
+						offsets[key.(string)] = offset
+					}
+				}
+			}
+			return object{"offsets": offsets}
+		},
 	}
 }
 

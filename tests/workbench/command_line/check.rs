@@ -102,12 +102,10 @@ fn unpaired_operations_exit_with_2_and_a_reason_even_in_a_strict_check() {
 }
 
 #[test]
-fn the_extended_verdict_counts_only_if_strict() {
+fn an_invented_value_fails_a_check_although_maelstrom_ignores_it() {
     let arguments = "HISTORY -w txn-rw-register --consistency-models strict-serializable";
     let Outcome { status, text: output, .. } = run(&INVENTED, arguments);
-    assert_eq!(status, 0, "{output}");
-    assert!(mentions(&output, "a read returned a value that was never written; Maelstrom ignores this"), "{output}");
-    let Outcome { status, text: output, .. } = run(&INVENTED, &format!("{arguments} --strict"));
+    assert!(mentions(&output, "invalid (valid under Maelstrom's rules)"), "{output}");
     assert_eq!(status, 1, "{output}");
     assert!(mentions(&output, "the read of key 1 returned 9, but 9 was never written to that key"), "{output}");
 }

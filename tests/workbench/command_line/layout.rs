@@ -13,7 +13,7 @@ const MAX_COLUMNS: usize = 120;
 
 /// An invalid test. Both its finding and the command that reproduces it are longer than [`MAX_COLUMNS`].
 const INVALID: &str = "test -w lin-kv --node-count 3 --concurrency 2n --rate 30 --time-limit 10 --nemesis kill,pause \
-                       --nemesis-interval 1 --durable=false --virtual-time --seed 7";
+                       --nemesis-interval 1 --durable=false --virtual-time --seed 10";
 
 /// Runs `gloomers`, asserts that it exits with `status` and that its prose is wrapped, and returns its output.
 #[track_caller]

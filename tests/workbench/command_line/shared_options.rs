@@ -191,13 +191,13 @@ fn check_takes_the_requirements_from_the_run() {
 #[test]
 fn check_is_strict_if_the_run_failed_only_a_strict_check() {
     let folder = Folder::new();
-    let run_folder = folder.path().join("lin-kv/20260101T000000");
+    let run_folder = folder.path().join("g-set/20260101T000000");
     fs::create_dir_all(&run_folder).expect("the folder is writable");
-    // A cas reports a written key as missing, which only --strict rejects.
-    let history = "{:type :invoke, :process 0, :f :write, :value [0 4]}\n\
-                   {:type :ok, :process 0, :f :write, :value [0 4]}\n\
-                   {:type :invoke, :process 0, :f :cas, :value [0 [4 5]]}\n\
-                   {:type :fail, :process 0, :f :cas, :value [0 [4 5]], :error [:key-does-not-exist \"no\"]}";
+    // A read lists a value twice, which only --strict rejects.
+    let history = "{:type :invoke, :process 0, :f :add, :value 4}\n\
+                   {:type :ok, :process 0, :f :add, :value 4}\n\
+                   {:type :invoke, :process 0, :f :read, :value nil}\n\
+                   {:type :ok, :process 0, :f :read, :value [4 4]}";
     let results = r#"{"gloomers": {"maelstrom-valid": true, "strict-findings": [{}]}, "valid": false}"#;
     fs::write(run_folder.join("history.edn"), history).expect("written");
     Folder::existing(&run_folder).run("check . --no-stats").expect_status(0);

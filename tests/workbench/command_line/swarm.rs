@@ -234,12 +234,11 @@ fn a_corpus_entry_whose_step_has_no_effect_is_named_and_does_not_pass() {
 }
 
 #[test]
-fn a_consistency_model_without_a_checker_passes_only_a_plain_test() {
+fn a_consistency_model_without_a_checker_leaves_the_verdict_unknown() {
     let folder = Folder::new();
     let options = "-w txn-list-append --node-count 1 --time-limit 5 --rate 20 --consistency-models view-serializable";
-    for (command, expected) in [("test --virtual-time", 0), ("test --virtual-time --strict", 2), ("swarm --seeds 1", 2)]
-    {
+    for command in ["test --virtual-time", "test --virtual-time --strict", "swarm --seeds 1"] {
         let Outcome { status, text, .. } = folder.run(&format!("{command} {options}"));
-        assert_eq!(status, expected, "{text}");
+        assert!(status == 2 && !text.contains("details of the finding"), "{text}");
     }
 }

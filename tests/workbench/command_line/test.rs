@@ -167,7 +167,7 @@ fn each_check_is_a_test_case_in_the_junit_report() {
     let file = folder.path().join("junit.xml");
     run(&Folder::new(), &format!("{UNAVAILABLE} --junit '{}'", file.display()));
     let text = std::fs::read_to_string(&file).expect("the report was written");
-    assert!(text.contains("<testsuite name=\"gloomers.unique-ids\" tests=\"7\" failures=\"1\" errors=\"0\""), "{text}");
+    assert!(text.contains("name=\"gloomers.unique-ids\" tests=\"10\" failures=\"1\" errors=\"0\""), "{text}");
     assert!(text.contains("name=\"workload\"/>") && text.contains("name=\"availability\"><failure"), "{text}");
     run(&Folder::new(), &format!("-w echo --bin /nonexistent/node --junit '{}'", file.display()));
     let text = std::fs::read_to_string(&file).expect("a JUnit report");

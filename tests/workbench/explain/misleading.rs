@@ -57,10 +57,9 @@ fn an_impossible_reply_comes_first_and_is_quoted_with_its_key_and_is_not_denied(
         let steps = all[0]["steps"].as_array().expect("steps");
         let mut sentences = steps.iter().filter_map(|step| step["sentence"].as_str());
         let is_quoted = sentences.any(|it| it.contains(&format!("\"9\":{part}")) && it.contains("poll_ok"));
-        assert!(run.status == 2 && all[0]["anomaly"] == "undecided" && is_quoted, "{}", run.printed);
+        assert!(run.status == 1 && all[0]["anomaly"] == "undecided" && is_quoted, "{}", run.printed);
         assert!(run.printed.contains("\nimpossible reply: "), "{}", run.printed);
-        let last = run.printed.lines().last().expect("a closing line");
-        assert!(last.starts_with("Errors occurred during analysis") && !last.contains("no anomalies"), "{last}");
+        assert!(mentions(&run.printed, "invalid (unknown under Maelstrom's rules)"), "{}", run.printed);
         assert!(!mentions(&run.printed, "Maelstrom ignores"), "{}", run.printed);
     }
 }

@@ -54,7 +54,7 @@ fn assert_muted(run: &Run) {
 #[test]
 fn a_node_that_prints_garbage_is_muted_and_quoted() {
     let run = run_until_silent("prints-garbage", IDS);
-    run.assert_verdict(true, 0);
+    run.assert_verdict(false, 1);
     assert_muted(&run);
 }
 
@@ -67,9 +67,9 @@ fn a_muted_node_fails_a_strict_test() {
 }
 
 #[test]
-fn missing_echo_replies_are_ignored_and_the_bad_line_is_quoted() {
+fn a_muted_echo_node_fails_although_maelstrom_ignores_its_missing_replies() {
     let run = run_until_silent("prints-garbage", ECHO);
-    run.assert_verdict(true, 0);
+    run.assert_verdict(false, 1);
     assert_muted(&run);
 }
 

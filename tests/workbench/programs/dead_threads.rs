@@ -138,11 +138,11 @@ fn a_process_that_exits_with_its_main_thread_is_not_said_to_live_on() {
 }
 
 #[test]
-fn checking_a_stored_run_names_its_crash_and_fails_if_the_run_was_strict() {
-    for (trouble, rules, status) in [("assertion", "--strict", 1), ("exit", "--strict", 1), ("exit", "", 0)] {
+fn checking_a_stored_run_names_its_crash_and_fails() {
+    for (trouble, rules) in [("assertion", "--strict"), ("exit", "--strict"), ("exit", "")] {
         let Some(folder) = folder() else { return };
         folder.shell(&format!("TROUBLE={trouble} {TEST} {NODE} --virtual-time {rules}")).expect_status(255);
-        let checked = folder.shell("gloomers check store/latest").expect_status(status);
+        let checked = folder.shell("gloomers check store/latest").expect_status(1);
         assert!(mentions(&checked, "n0 crashed"), "{checked}");
     }
 }

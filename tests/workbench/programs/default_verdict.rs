@@ -75,7 +75,8 @@ fn the_requested_model_counts_and_no_other() {
 #[test]
 fn a_run_that_shows_no_bug_but_cannot_pass_is_unknown() {
     Test::expect("-w unique-ids --node-count 2 --time-limit 2", "objects", 2);
-    Test::expect("-w echo --node-count 1 --time-limit 2 --rate 0", "correct", 2);
+    let Some(idle) = Test::of("seen_bugs.py", 1, "-w echo --time-limit 2 --rate 0", "correct") else { return };
+    assert_eq!(idle.run.status, 2, "{}", idle.run.stdout);
 
     let Some(test) = Test::expect("-w echo --node-count 2 --time-limit 30", "hesitates", 2) else { return };
     assert!(test.run.reports("unknown (valid under Maelstrom's rules)"), "{}", test.run.stdout);

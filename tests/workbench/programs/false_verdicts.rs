@@ -13,7 +13,7 @@ fn node(mode: &str) -> String {
 }
 
 #[test]
-fn a_certain_strict_finding_misses_a_challenge_and_only_warns_in_a_plain_test() {
+fn a_certain_strict_finding_misses_a_challenge_and_fails_a_plain_test() {
     if !can_trace_python("strict findings") {
         return;
     }
@@ -24,7 +24,7 @@ fn a_certain_strict_finding_misses_a_challenge_and_only_warns_in_a_plain_test() 
         let test = "test --node-count 1 --rate 100 --time-limit 4 --experiments 0";
         assert_ends(&folder(), &format!("{test} --challenge {challenge} {}", node(mode)), 1, finding);
         assert_ends(&folder(), &format!("{test} --challenge {challenge} {}", node("correct")), 0, "looks good");
-        assert_ends(&folder(), &format!("{test} -w {workload} {}", node(mode)), 0, "--strict would fail");
+        assert_ends(&folder(), &format!("{test} -w {workload} {}", node(mode)), 1, finding);
     }
 }
 

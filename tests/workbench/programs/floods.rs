@@ -120,11 +120,11 @@ fn nodes_that_may_have_a_leader_are_flooding_only_if_their_loop_outlasts_an_elec
 }
 
 #[test]
-fn messages_that_circulate_are_named_above_the_closing_line_and_fail_a_strict_test() {
+fn messages_that_circulate_fail_a_test() {
     // The contents of the second kind change with every hop.
-    for (mode, options, status) in [("ring", "--jitter none", 0), ("counted-ring", "--strict", 1)] {
+    for (mode, options) in [("ring", "--jitter none"), ("counted-ring", "--strict")] {
         let Some(run) = run(mode, &format!("{TWO_NODES} --latency 60 {options}")) else { return };
-        assert!(run.status == status && run.reports("messages kept circulating"), "{}", run.stdout);
+        assert!(run.status == 1 && run.reports("messages kept circulating"), "{}", run.stdout);
         assert!(run.results.contains("circulating-messages") && !run.reports("looks good"), "{}", run.stdout);
     }
 }
@@ -133,9 +133,8 @@ fn messages_that_circulate_are_named_above_the_closing_line_and_fail_a_strict_te
 fn requests_that_a_service_keeps_refusing_are_a_flood() {
     for mode in ["refused", "rereads"] {
         let Some(run) = run(mode, "-w g-set --node-count 1 --rate 30 --time-limit 1 --latency 15") else { return };
-        assert!(run.status == 0 && run.reports("n0 kept sending requests that a service refused"), "{}", run.stdout);
+        assert!(run.status == 1 && run.reports("n0 kept sending requests that a service refused"), "{}", run.stdout);
         assert!(run.reports("and refused with code 20") && !run.reports("sent different messages"), "{}", run.stdout);
-        assert!(run.stdout.ends_with("but the nodes flooded the network.\n"), "{}", run.stdout);
     }
 }
 

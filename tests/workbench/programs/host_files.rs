@@ -237,7 +237,7 @@ fn only_dev_shm_looks_like_memory() {
 }
 
 #[test]
-fn a_crash_for_a_file_that_only_real_time_would_find_mentions_the_working_directory() {
+fn a_crash_for_a_file_in_the_users_folder_mentions_the_working_directory() {
     let Some(system) = System::new(None, true) else { return };
     for (commands, expected) in [
         ("need data/file", true),
@@ -246,7 +246,7 @@ fn a_crash_for_a_file_that_only_real_time_would_find_mentions_the_working_direct
         ("read file, append file, need nowhere", false),
     ] {
         let run = system.run_in(&system.folders(), commands, "T/");
-        let is_mentioned = run.reports("in its working directory, which starts empty in virtual time");
+        let is_mentioned = run.reports("in its working directory, which starts empty");
         assert_eq!((run.status, is_mentioned), (255, expected), "{commands}\n{}", run.stdout);
     }
 }

@@ -87,12 +87,12 @@ fn the_trials_change_none_of_maelstroms_figures() {
 }
 
 #[test]
-fn a_crash_during_the_comparison_is_explained_and_a_plain_test_keeps_its_verdict() {
+fn a_crash_during_the_comparison_is_explained_and_fails_the_test() {
     if !can_trace_python("late failures") {
         return;
     }
     let test = "test -w g-set --virtual-time --seed 1 --node-count 1 --time-limit 2 --experiments 0";
-    for (rules, status) in [("", 0), ("--challenge-rules", 1), ("--strict", 255)] {
+    for (rules, status) in [("", 1), ("--challenge-rules", 1), ("--strict", 255)] {
         assert_ends(&folder(), &format!("{test} {rules} {}", node("expires")), status, "late_failures.py:");
     }
 }

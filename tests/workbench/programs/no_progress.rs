@@ -81,16 +81,16 @@ fn a_stall_that_began_during_a_fault_shows_the_period_without_faults() {
     let rejections = "× entry_reply accepted=false have=3";
     let silence = "next input, from n0: entry index=6";
     // Without `--check-progress`, the period follows the history and the journal.
-    for (bug, rules, status, fact) in [
-        ("gap chatty", "--strict --check-progress", 1, rejections),
-        ("halt", "--strict", 1, silence),
-        ("gap", "", 0, rejections),
+    for (bug, rules, fact) in [
+        ("gap chatty", "--strict --check-progress", rejections),
+        ("halt", "--strict", silence),
+        ("gap", "", rejections),
     ] {
         let folder = folder();
         let steps = r#"step = [{ at = "1.7s", do = "cut n0 n1 n2 | n3 n4" }, { at = "2.7s", do = "heal" }]"#;
         std::fs::write(folder.join("cut.toml"), steps).expect("the folder is writable");
         let test = format!("{TEST} {REGISTERS} --find-leader --rate 50 {rules} --scenario cut.toml {NODE} -- {bug}");
-        let screen = last_screen(&assert_ends(&folder, &test, status, fact));
+        let screen = last_screen(&assert_ends(&folder, &test, 1, fact));
         assert!(mentions(&screen, fact) && mentions(&screen, "n3,n4") && !screen.contains("was served"), "{screen}");
         assert_ends(&folder, "explain", 0, fact);
         let page = folder.stored("report.html");

@@ -65,23 +65,21 @@ fn assert_seed_replays(folder: &Folder, swarm_options: &str, failure: &Value) {
 }
 
 #[test]
-fn a_run_that_passes_only_maelstroms_checks_gets_a_warning_and_fails_with_strict() {
+fn a_run_that_passes_only_maelstroms_checks_does_not_pass() {
     let Some(folder) = folder() else { return };
-    for (mode, check, anomaly) in [
-        ("hangs", "progress", "silent-node"),
-        ("errors", "progress", "failing-node"),
-        ("drops-final-read", "evidence", "no-final-read"),
+    for (mode, plain_status, check, anomaly) in [
+        ("hangs", 1, "progress", "silent-node"),
+        ("errors", 1, "progress", "failing-node"),
+        ("drops-final-read", 2, "evidence", "no-final-read"),
     ] {
         let Outcome { status, text: out, .. } =
             folder.shell(&format!("gloomers test {BROADCAST} --experiments 0 --markdown {mode}.md -- {mode}"));
         let results = read_json(&folder.path().join("store/latest/results.json"));
         let findings = results["gloomers"]["strict-findings"].as_array().expect("an array");
         let finding = findings.iter().find(|finding| finding["check"] == check).expect(&out);
-        assert_eq!((status, &results["valid"]), (0, &json!(true)), "{out}");
+        assert_eq!((status, &results["gloomers"]["maelstrom-valid"]), (plain_status, &json!(true)), "{out}");
         let reason = finding["why"].as_str().expect("a string");
-        assert!(mentions(&out, &format!("but --strict would fail the test) {reason}")), "{out}");
-        let closing = out.lines().last().expect("the output is not empty");
-        assert!(closing.starts_with("Maelstrom's rules pass this run, but ") && !out.contains("looks good"), "{out}");
+        assert!(mentions(&out, reason) && !out.contains("looks good"), "{out}");
         assert!(
             !std::fs::read_to_string(folder.path().join(format!("{mode}.md")))
                 .expect("read the summary")
@@ -113,7 +111,7 @@ fn a_healthy_deterministic_run_looks_good_and_keeps_its_remarks() {
 #[test]
 fn a_node_that_hangs_or_floods_misses_the_challenge_and_the_replay_fails() {
     let Some(folder) = folder() else { return };
-    for (mode, test_status, verdict) in [("hangs", 1, "invalid"), ("floods", 255, "inconclusive")] {
+    for (mode, test_status, verdict) in [("hangs", 1, "invalid"), ("floods", 255, "unknown")] {
         std::fs::write(folder.path().join("programs"), format!("3a = ./node {mode}\n")).expect("write the file");
         let Outcome { status, text: table, .. } = folder.shell("gloomers challenges --manifest programs --only 3a");
         assert!(status == 1 && table.contains("\n3a            missed "), "{table}");

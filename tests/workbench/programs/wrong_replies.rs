@@ -43,7 +43,7 @@ fn a_missed_challenge_shows_one_wrong_reply_and_says_that_maelstrom_does_not_che
 }
 
 #[test]
-fn a_malformed_reply_ends_a_challenge_at_once_but_leaves_a_plain_test_to_maelstroms_rules() {
+fn a_malformed_reply_ends_a_challenge_at_once_and_fails_a_plain_test() {
     if !can_trace_python("wrong replies") {
         return;
     }
@@ -56,7 +56,7 @@ fn a_malformed_reply_ends_a_challenge_at_once_but_leaves_a_plain_test_to_maelstr
     assert_ends(&folder, "check store/latest", 1, finding);
 
     let plain = format!("{TEST} -w unique-ids --node-count 1 --time-limit 2 --rate 50");
-    assert_ends(&folder, &format!("{plain} {NODE} -- renames 20"), 0, finding);
+    assert_ends(&folder, &format!("{plain} {NODE} -- renames 20"), 1, finding);
     assert_ends(&folder, &format!("{plain} --strict {NODE} -- renames 20"), 1, "malformed reply: n0's");
 }
 

@@ -68,8 +68,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
         commands: &[Test, Swarm, Check],
         fixed_in_swarm: Some(true),
         group: Group::Verdict,
-        help: "Also fail on findings that are otherwise warnings, such as replicas that differ, and on a run that shows \
-               too little",
+        help: "Also fail on findings that are otherwise warnings, such as replicas that differ, and on a run that \
+               shows too little",
         other_defaults: &[(Test, "off, but always on with --client"), (Check, "off, or without -w as in the run")],
         read: |test, text| set(&mut test.rules.is_strict, parsed(text)),
         note: |test, text| {
@@ -82,8 +82,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
         name: "challenge-rules",
         commands: &[Test],
         group: Group::Verdict,
-        help: "The rules that --challenge turns on: also fail a run that shows too little or has a late reply, or whose \
-               transactions are not stored and replicated",
+        help: "The rules that --challenge turns on: also fail a run that shows too little or has a late reply, or \
+               whose transactions are not stored and replicated",
         read: |test, text| set(&mut test.has_challenge_rules, parsed(text)),
         show: |test| one(test.has_challenge_rules),
         ..OPTION

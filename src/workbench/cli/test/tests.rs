@@ -143,7 +143,7 @@ fn a_test_that_was_cut_short_is_judged_and_marked_everywhere() {
         assert_eq!(status, expected, "{text}");
         let warning = format!("!!! CUT SHORT: The test ended early ({why})");
         assert!(unwrapped(&text).starts_with(&warning), "{text}");
-        let word = if expected == INTERRUPTED { "none" } else { "inconclusive" };
+        let word = if expected == INTERRUPTED { "none" } else { "unknown" };
         assert!(text.contains(&format!("\nverdict         {word} (the test was cut short)")), "{text}");
         assert_eq!(text.lines().last(), Some(closing));
         let read = |name: &str| std::fs::read_to_string(root.path().join("latest").join(name)).expect("a file");
@@ -172,24 +172,19 @@ fn the_summary_lists_remarks_and_files_that_could_not_be_written() {
 }
 
 #[test]
-fn a_muted_node_fails_only_a_strict_test_and_never_changes_maelstroms_verdict() {
-    for (line, expected, closing) in
-        [("-w unique-ids", VALID, "looks good"), ("-w unique-ids --strict", INVALID, "invalid!")]
-    {
+fn a_muted_node_fails_a_test_and_never_changes_maelstroms_verdict() {
+    for (line, word) in [("-w unique-ids", "invalid"), ("-w unique-ids --strict", "invalid with --strict")] {
         let mut muted = outcome();
         let (node, bad_line) = ("n1".into(), "hello".into());
         muted.extended.muted = vec![Muted { node, line: bad_line, reason: BadLine::NotAnObject, late_reply: false }];
         let (status, text, root) = finished(muted, line);
-        assert_eq!(status, expected, "{text}");
-        let last = text.lines().last();
-        assert_eq!(text.contains("NODE n1 WAS MUTED"), status == VALID, "{text}");
-        assert!(last.is_some_and(|last| last.contains(closing)), "{text}");
+        assert_eq!(status, INVALID, "{text}");
+        assert!(text.lines().last().is_some_and(|last| last.contains("invalid!")), "{text}");
         let verdict = text.lines().find_map(|line| line.strip_prefix("verdict         ")).expect("a verdict");
-        let expected = if status == VALID { "valid" } else { "invalid with --strict (valid under Maelstrom's rules)" };
-        assert_eq!(verdict, expected, "the verdict must agree with the closing line");
+        assert_eq!(verdict, format!("{word} (valid under Maelstrom's rules)"));
         let results = std::fs::read_to_string(root.path().join("latest/results.edn")).expect("results");
         let results = edn::read(&results).expect("EDN");
-        assert_eq!(Verdict::of(&results), Verdict::from(status == VALID), "the results must agree with the status");
+        assert_eq!(Verdict::of(&results), Verdict::False, "the results must agree with the status");
         assert_eq!(results.get("gloomers").and_then(|ours| ours.get("maelstrom-valid?")), Some(&true.into()));
         let quoted = results.get("gloomers").and_then(|ours| ours.get("muted")).expect("quoted").to_string();
         assert_eq!(quoted, format!("[{{:node \"n1\", :line \"hello\", :reason \"{}\"}}]", BadLine::NotAnObject));
@@ -211,12 +206,12 @@ fn a_strict_finding_is_a_warning_directly_above_the_closing_line() {
     let lines = "{:index 0, :time 0, :type :invoke, :process 0, :f :broadcast, :value 4}
                  {:index 1, :time 5, :type :ok, :process 0, :f :broadcast, :value 4}
                  {:index 2, :time 6, :type :invoke, :process 0, :f :read, :value nil}
-                 {:index 3, :time 9, :type :ok, :process 0, :f :read, :value [4 9]}";
+                 {:index 3, :time 9, :type :ok, :process 0, :f :read, :value [4 4]}";
     let outcome = Outcome { history: lines.parse().expect("a history"), ..Outcome::default() };
     let (status, text, _root) = finished(outcome, "-w broadcast");
     assert!(status == VALID && text.starts_with("verdict         valid\n") && text.contains("looks good"), "{text}");
     let (_, warning) = text.split_once("\n\nwarning         ").expect("a warning");
-    let expected = "9; Maelstrom ignores this, but --strict would fail the test Everything looks good!";
+    let expected = "4; Maelstrom ignores this, but --strict would fail the test Everything looks good!";
     assert!(unwrapped(warning).contains(expected), "{text}");
 }
 

@@ -82,8 +82,8 @@ fn a_history_in_which_nothing_is_read_is_unknown() {
     for (workload, op) in OPERATIONS.into_iter().skip(2).filter(|(workload, _)| *workload != "kafka") {
         assert_check(&[&format!("0 ok {op}")], workload, 2, "no successful operation read anything");
     }
-    assert_check(&["0 ok write 1", "0 ok read nil"], "lin-kv", 2, "every successful read returned nil");
-    assert_check(&["0 ok write 1", "0 ok read nil"], "lin-kv --strict", 1, "found a key missing");
+    assert_check(&["0 ok read nil", "0 ok write 1"], "lin-kv", 2, "every successful read returned nil");
+    assert_check(&["0 ok write 1", "0 ok read nil"], "lin-kv", 1, "found a key missing");
     let json = check(&["0 ok write 1"], "lin-kv --json").text;
     let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     assert!(json["valid"] == "unknown" && json["workload"]["valid"] == true, "{json}");
@@ -251,7 +251,7 @@ fn registers_start_with_the_initial_value() {
     let arguments = "txn-rw-register --strict --initial-value 0";
     assert_check(&["0 ok txn [[:r 1 0]]", "1 ok txn [[:w 1 5]]"], arguments, 0, "");
     assert_check(&["1 ok txn [[:w 1 5]]", "0 ok txn [[:r 1 0]]"], arguments, 1, "G-single-item-realtime");
-    assert_check(&["0 ok txn [[:r 1 0] [:w 1 5]]", "1 ok txn [[:r 1 5]]"], "txn-rw-register", 0, "--initial-value 0");
+    assert_check(&["0 ok txn [[:r 1 0] [:w 1 5]]", "1 ok txn [[:r 1 5]]"], "txn-rw-register", 1, "--initial-value 0");
     assert_check(&["1 ok txn [[:w 1 0]]"], arguments, BAD_ARGUMENTS, "writes 0");
 }
 
@@ -292,16 +292,16 @@ fn each_history_gets_a_verdict_and_the_worst_determines_the_exit_code() {
 }
 
 #[test]
-fn wrong_committed_offsets_fail_a_strict_check_and_are_a_warning_otherwise() {
+fn an_invented_commit_fails_a_check_and_one_that_may_lag_fails_only_a_strict_check() {
     let polled = ["0 ok send [[:send 9 [1 7]]]", "0 ok poll [[:poll {9 [[1 7]]}]] :commit {9 1}"];
     let with =
         |listed: &'static str| [&["0 ok assign [9] :committed {} :node-index 0"], &polled[..], &[listed]].concat();
     assert_check(&with("0 ok assign [9] :committed {9 1} :node-index 0"), "kafka --strict", 0, "");
-    for (listed, anomaly) in [
-        ("0 ok assign [9] :committed {9 99} :node-index 0", "invented-commit"),
-        ("0 ok assign [9] :committed {} :node-index 0", "forgotten-commit"),
+    for (listed, anomaly, status) in [
+        ("0 ok assign [9] :committed {9 99} :node-index 0", "invented-commit", 1),
+        ("0 ok assign [9] :committed {} :node-index 0", "forgotten-commit", 0),
     ] {
-        assert_check(&with(listed), "kafka", 0, anomaly);
+        assert_check(&with(listed), "kafka", status, anomaly);
         assert_check(&with(listed), "kafka --strict", 1, anomaly);
     }
 }
