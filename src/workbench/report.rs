@@ -44,6 +44,8 @@ pub struct Run<'a> {
     pub assessment: Option<&'a Assessment>,
     /// The test configuration.
     pub config: &'a TestConfig,
+    /// The value of `--challenge`, if the test is a challenge.
+    pub challenge: Option<&'a str>,
     /// Notes shown next to the verdict: crashed or muted nodes, and the reason for each failed check.
     pub remarks: &'a [String],
     /// The explanations of the failure, if any.

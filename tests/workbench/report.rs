@@ -1,12 +1,15 @@
 //! Tests the HTML report and the run index in a real Chromium. The tests are skipped if Chromium is not installed.
+//! `.ci/browsers` tests the report in Firefox and Safari's engine.
 
 mod browser;
+mod controls;
 mod index;
 mod journey;
 mod large;
 mod opening;
 mod page;
 mod runs;
+mod search;
 mod stderr;
 mod steps;
 mod svg;

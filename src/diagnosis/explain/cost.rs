@@ -114,12 +114,14 @@ fn delay_breakdown(evidence: &Evidence<'_>, journey: &Journey<'_>) -> Option<Exp
         held_us: hops.iter().map(|hop| hop.held_us).sum(),
         longest_hold_us: longest_hold.held_us,
         longest_holder: longest_hold.sender.to_owned(),
+        path: hops.iter().rev().map(|hop| hop.message_id).collect(),
     };
     Some(arrival.step().at(time_us).on(last_node))
 }
 
 /// The passage of a value from one server to the next.
 struct ValueHop<'a> {
+    message_id: u64,
     sender: &'a str,
     /// The time for which the sender had the value before it sent it.
     held_us: i64,
@@ -137,6 +139,7 @@ fn hops_back_to_client<'a>(
         let message = receipt.message;
         let sender_receipt = journey.first_receipt(&message.src).filter(|it| it.time <= message.sent)?;
         hops.push(ValueHop {
+            message_id: message.id,
             sender: &message.src,
             held_us: evidence.us(message.sent) - evidence.us(sender_receipt.time),
             in_transit_us: evidence.us(receipt.time) - evidence.us(message.sent),

@@ -235,6 +235,8 @@ facts! {
             held_us: i64,
             longest_hold_us: i64,
             longest_holder: String,
+            /// The IDs of the messages that took the value from the first node to the last, one for each hop.
+            path: Vec<u64>,
         } => format!(
             "{node} was the last to receive the value, after {}. The value spent {} in transit and {} waiting on {}.",
             counted(*hops, "hop"),

@@ -28,8 +28,12 @@ pub(super) fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolde
 }
 
 /// Runs a test and shows its progress. The nodes' logs and data go into the run folder, as do any actions that
-/// the user enters at the prompt.
-pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalHandlers) -> Result<Outcome, TestError> {
+/// the user enters at the prompt. A test that cannot run gets no report, so its row in the index is written here.
+pub(super) fn run(
+    options: &TestOptions,
+    store: &mut RunFolder,
+    interrupts: &SignalHandlers,
+) -> Result<Outcome, TestError> {
     let host = host_resources(options, store, interrupts);
     shutdown::set_log_folder(store.node_logs());
     let mut progress = TestProgress::new(options).until(interrupts.catch());
@@ -42,6 +46,9 @@ pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalH
 
     progress.note_slow_start(&options.config);
     save_scenario(&progress, store);
+    if let Err(error) = &outcome {
+        store.add_error_to_index(&options.config, options.report.challenge.as_deref(), error);
+    }
     outcome
 }
 

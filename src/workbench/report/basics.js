@@ -2,11 +2,15 @@
 
 const find = (id) => document.getElementById(id);
 
+/** Escapes the characters that are invisible or change the direction of text, as JSON would. See `quote::is_visible`. */
+const visible = (text) => text.replace(/[\u007f-\u009f\u00ad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/g,
+  (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`);
+
 /** An element with attributes, and children that are elements or text. */
 function make(tag, attributes, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
-  element.append(...children);
+  element.append(...children.map((child) => (typeof child === "string" ? visible(child) : child)));
   return element;
 }
 
@@ -16,10 +20,10 @@ function make(tag, attributes, ...children) {
  */
 function prose(sentence) {
   const quote = report.verbatim.find((text) => sentence.includes(text));
-  if (quote) return sentence.split(quote).flatMap((part) => [quote, ...prose(part)]).slice(1);
+  if (quote) return sentence.split(quote).flatMap((part) => [visible(quote), ...prose(part)]).slice(1);
   // The pattern has one group, so the parts with an odd index are its matches.
   const parts = sentence.split(/("(?:[^"\\\n]|\\.)*"|`[^`\n]+`)/);
-  return parts.map((part, index) => (index % 2 === 1 && part.startsWith("`") ? make("code", {}, part.slice(1, -1)) : part));
+  return parts.map((part, index) => (index % 2 === 1 && part.startsWith("`") ? make("code", {}, part.slice(1, -1)) : visible(part)));
 }
 
 /** A definition list's entries, from pairs of term and value. */
@@ -67,7 +71,7 @@ function tip(event, text) {
   const box = find("tip");
   box.hidden = !text;
   if (!text) return;
-  box.textContent = text;
+  box.textContent = visible(text);
   const left = Math.min(event.clientX + 14, innerWidth - box.offsetWidth - 8);
   const above = event.clientY + 18 + box.offsetHeight > innerHeight;
   box.style.left = `${Math.max(left, 4)}px`;

@@ -3,7 +3,7 @@
 /** How many characters of a body are shown at first. */
 const MOST_SHOWN = 10_000;
 
-/** Shows a message below the diagram; -1 shows none. */
+/** Shows a message in a corner of the window; -1 shows none. */
 async function describe(i) {
   const panel = find("message");
   panel.hidden = i < 0;
@@ -19,18 +19,25 @@ async function describe(i) {
     const what = list.more === undefined ? "not included in this report" : "shown sorted; the original order may differ";
     facts.push(["list", `${plural(list.length, "number")}, ${what}`]);
   }
-  const text = pretty(body);
+  const text = visible(pretty(body));
   const rest = text.length - MOST_SHOWN;
   panel.querySelector("dl").replaceChildren(...define(facts));
   stderr.describe(i);
   panel.querySelector("pre").textContent = rest > 0 ? `${text.slice(0, MOST_SHOWN)}…` : text;
-  const more = panel.querySelector("button");
+  const more = find("whole-body");
   more.hidden = rest <= 0;
   more.textContent = `show ${plural(rest, "more character")}`;
   more.onclick = () => {
     panel.querySelector("pre").textContent = text;
     more.hidden = true;
   };
+}
+
+/** Scrolls the page if the panel of the message covers the point of a click, so that the clicked thing stays in sight. */
+function uncover({ clientX, clientY }) {
+  const MARGIN = 40;
+  const { left, top } = find("message").getBoundingClientRect();
+  if (!find("message").hidden && clientX >= left && clientY >= top) scrollBy(0, clientY - top + MARGIN);
 }
 
 /** Indents JSON, if that does not change it; lists of scalars stay on one line. Other text is returned unchanged. */

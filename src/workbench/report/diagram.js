@@ -7,6 +7,10 @@
 const [TIMES, PHASES, TOP] = [10, 27, 44];
 /** The maximum distance, in pixels, at which the pointer hits a message. */
 const REACH = 9;
+/** A message of the journey counts as this many pixels nearer to the pointer, because its line is thicker. */
+const JOURNEY_REACH = 1;
+/** The room after the last event, as a share of the run, without which that event would be cut off at the edge. */
+const END_MARGIN = 0.02;
 /** With more messages in view than `CROWD`, lines are faint and without arrows; with at most `FEW`, they have labels. */
 const CROWD = 700;
 const FEW = 45;
@@ -41,10 +45,24 @@ const diagram = {
     return this.from + this.span;
   },
 
-  wanted(i) {
-    // Whoever chooses a type that only clients send or are sent wants to see it.
-    if (this.types.size > 0 ? !this.types.has(messages.kind[i]) : hasClient(i) && !this.withClients) return false;
+  /** Whether a message passes the filters by type and by lane. These apply to the messages of a journey too. */
+  passes(i) {
+    if (this.types.size > 0 && !this.types.has(messages.kind[i])) return false;
     return this.lanes.size === 0 || this.lanes.has(ends.src[i]) || this.lanes.has(ends.dest[i]);
+  },
+
+  wanted(i) {
+    return this.passes(i) && (this.withClients || !hasClient(i));
+  },
+
+  /** Whether the diagram has a line for a message, at whatever time. */
+  isDrawn(i) {
+    return this.journey?.messages.has(i) ? this.passes(i) : this.wanted(i);
+  },
+
+  /** The messages of the journey that pass the filters. */
+  highlighted() {
+    return [...(this.journey?.messages ?? [])].filter((i) => this.passes(i));
   },
 
   /** Applies the filters. Clients of a journey have lanes in any case. */
@@ -55,9 +73,10 @@ const diagram = {
     const used = new Set();
     const note = (i) => used.add(ends.src[i]).add(ends.dest[i]);
     this.chosen.forEach(note);
-    this.journey?.messages.forEach(note);
+    this.highlighted().forEach(note);
     this.rows = [...lanes.keys()].filter((lane) => !isClient(lane) || used.has(lane));
     this.row = new Map(this.rows.map((lane, row) => [lane, row]));
+    if (this.selected >= 0 && !this.isDrawn(this.selected)) this.select(-1);
     this.repaint();
   },
 
@@ -153,7 +172,7 @@ const diagram = {
       for (const i of this.inView()) this.label(context, i, messages.types[messages.kind[i]]);
     }
     if (this.journey) drawJourney(context);
-    if (this.selected >= 0 && this.isDrawn(this.selected)) {
+    if (this.selected >= 0) {
       context.lineWidth = 3.5;
       drawMessage(context, this.selected, colour("ink"));
     }
@@ -222,10 +241,6 @@ const diagram = {
     return ticks(this.from / 1e6, this.to / 1e6, (this.width - this.left) / 85).map((at) => [this.x(at * 1e6), `${at.toFixed(digits)} s`]);
   },
 
-  isDrawn(i) {
-    return this.row.has(ends.src[i]) && this.row.has(ends.dest[i]);
-  },
-
   /** Writes a text along the line of a message, if it fits. */
   label(context, i, text, paint = seriesColour(messages.rank[messages.kind[i]])) {
     const [x1, y1, x2, y2] = this.ends(i);
@@ -270,38 +285,52 @@ const diagram = {
     return middle >= this.from && middle <= this.to ? middle : null;
   },
 
-  /** The message whose line is nearest to a point, or -1. In a journey, only its messages count. */
-  hit(x, y) {
-    let [nearest, best] = [-1, REACH];
-    const near = this.journey
-      ? [...this.journey.messages].filter((i) => this.isDrawn(i))
-      : this.inView(this.at(x - REACH - this.stub), this.at(x + REACH));
-    for (const i of near) {
-      const [x1, y1, x2, y2] = this.ends(i);
+  /** The distance in pixels from a point to the nearest line of a message. A duplicated message has two lines. */
+  distance(i, x, y) {
+    const [x1, y1, ...end] = this.ends(i);
+    const distanceTo = (point) => {
+      const [x2, y2] = point;
       const length = (x2 - x1) ** 2 + (y2 - y1) ** 2 || 1;
       const along = Math.max(0, Math.min(1, ((x - x1) * (x2 - x1) + (y - y1) * (y2 - y1)) / length));
-      const away = Math.hypot(x - x1 - along * (x2 - x1), y - y1 - along * (y2 - y1));
+      return Math.hypot(x - x1 - along * (x2 - x1), y - y1 - along * (y2 - y1));
+    };
+    const copy = messages.again.get(i);
+    if (!copy) return distanceTo(end);
+    return Math.min(distanceTo(end), distanceTo(this.end(i, scale.again.get(i), copy.fate)));
+  },
+
+  /** The message whose line is nearest to a point, or -1. */
+  hit(x, y) {
+    let [nearest, best] = [-1, REACH];
+    for (const i of [...this.highlighted(), ...this.inView(this.at(x - REACH - this.stub), this.at(x + REACH))]) {
+      const away = this.distance(i, x, y) - (this.journey?.messages.has(i) ? JOURNEY_REACH : 0);
       if (away < best) [nearest, best] = [i, away];
     }
     return nearest;
   },
 
+  /** Selects a message, or none for -1. The promise is fulfilled when its body is shown. */
   select(i) {
     this.selected = i;
-    describe(i);
     this.draw();
+    return describe(i);
   },
 
-  /** Selects the next or previous message in colour, and scrolls to it. */
-  step(by) {
-    const all = this.journey ? [...this.journey.messages].sort((a, b) => a - b) : this.chosen;
-    let place = lowerBound(all, this.selected) + by;
-    if (this.selected < 0) {
-      const begin = all.findIndex((i) => scale.sent[i] >= this.from);
-      place = begin < 0 ? all.length - 1 : begin - (by < 0 ? 1 : 0);
-    }
-    const next = all[Math.max(0, Math.min(place, all.length - 1))];
-    if (next !== undefined) this.reveal(next);
+  /** The messages to step through, in the order of sending: those that pass the filters, or without filters the journey's. */
+  sequence() {
+    const highlighted = this.highlighted();
+    const hasFilter = this.types.size + this.lanes.size > 0;
+    const all = hasFilter || highlighted.length === 0 ? new Set([...this.chosen, ...highlighted]) : highlighted;
+    return [...all].sort((a, b) => a - b);
+  },
+
+  /** Selects the next or previous message, and scrolls to it. Without a selection, the next is the first in view. */
+  async step(by) {
+    const all = this.sequence();
+    const isAhead = this.selected < 0 ? (i) => scale.until[i] >= this.from : (i) => i > this.selected;
+    const isBehind = (i) => i !== this.selected && !isAhead(i);
+    const next = by > 0 ? all.find(isAhead) ?? all.at(-1) : all.findLast(isBehind) ?? all[0];
+    if (next !== undefined) await this.reveal(next);
   },
 
   /** Selects a message, and shows its time if it is not in view. */
@@ -311,7 +340,7 @@ const diagram = {
       const width = Math.max(this.span, (ended - sent) * 1.2);
       this.show((sent + ended - width) / 2, (sent + ended + width) / 2);
     }
-    this.select(i);
+    return this.select(i);
   },
 };
 
@@ -334,7 +363,8 @@ function firstView() {
 
 function startDiagram() {
   diagram.withClients = scale.isOrdered || !messages.src.some((_, i) => !hasClient(i));
-  diagram.last = Math.max(report.end_us, messages.sent[messages.count - 1] ?? 0, 1);
+  const end = scale.until.reduce((end, until) => Math.max(end, until), Math.max(report.end_us, 1));
+  diagram.last = end * (1 + END_MARGIN);
   diagram.first = Math.min(0, messages.sent[0] ?? 0);
   if (scale.isOrdered) [diagram.first, diagram.last] = [0, scale.positions.at(-1) + SLOT];
   const order = scale.isOrdered ? "Events are drawn in their order, so distances do not show time. " : "";
@@ -342,7 +372,7 @@ function startDiagram() {
   const note = missing > 0 ? `The journal was full: the last ${grouped(missing)} of ${grouped(messages.total)} messages are missing. ` : "";
   const marks = stderr.byLane.size > 0 ? "A mark below a lane is a line that the node wrote to stderr. " : "";
   find("diagram-note").textContent =
-    `${note}${order}${marks}Drag to pan, and click a message to see its body. Click the diagram to enable zooming with the mouse wheel. Keys: arrows, +, −, 0, N, P, Escape.`;
+    `${note}${order}${marks}Drag to pan, and click a message to see its body. Hold Ctrl and turn the mouse wheel to zoom. Keys: arrows, +, −, 0, N, P, Escape.`;
   startFilters();
   diagram.filter();
   const start = scale.position(report.operations.start_us[0] ?? 0) - 0.9 * SLOT;

@@ -29,6 +29,7 @@ function exchange(operation) {
 function namedBy({ messages: ids = [], node, to, fate, fact }) {
   const ignored = () => [...messages.id.keys()].filter((i) => wasIgnored(i) && messages.names[messages.src[i]] === node);
   if (fact?.type === "unheard") return ignored().slice(0, 1);
+  if (fact?.type === "last-arrival") return withIds(fact.path);
   if (fate !== "ignored") return withIds(ids);
   return ignored().filter((i) => messages.names[messages.dest[i]] === to && ids.includes(messages.id[i]));
 }
@@ -46,6 +47,7 @@ function showJourney({ title, steps: given, hints = [], sites = [], missing_site
   diagram.journey = { messages: found, steps };
   diagram.selected = -1;
   describe(-1);
+  find("found").replaceChildren();
   const panel = find("journey");
   panel.hidden = false;
   panel.querySelector("h3").replaceChildren(...prose(title));
@@ -53,13 +55,15 @@ function showJourney({ title, steps: given, hints = [], sites = [], missing_site
   const places = sites.map((site) => make("li", {}, ...siteLines([site])));
   if (missing) places.push(make("li", {}, ...prose(`No source lines: ${missing}.`)));
   panel.querySelector("ul").replaceChildren(...places, ...hints.map((hint) => make("li", {}, ...hintParts(hint))));
-  panel.querySelector("pre").textContent = listing.join("\n");
+  panel.querySelector("pre").textContent = visible(listing.join("\n"));
   diagram.filter();
   showTimes(steps, [...found]);
 }
 
-/** Shows a journey, and goes there. */
+/** Shows a journey, and goes there. A search may match thousands of messages, so only a search keeps all filters. */
 function goToJourney(journey) {
+  const isSearch = journey.others !== undefined;
+  if (!isSearch) releaseFiltersFor(journey.steps.flatMap(messagesOf));
   showJourney(journey);
   find("diagram-section").scrollIntoView({ block: "start" });
   find("journey").querySelector("h3").focus({ preventScroll: true });
@@ -83,6 +87,7 @@ function stepItem(step) {
   if (time === undefined) return make("li", {}, ...prose(sentence), ...siteLines(step.sites));
   const go = () => {
     const own = messagesOf(step);
+    releaseFiltersFor(own);
     showTimes([step], own);
     if (own.length > 0) diagram.select(place.message ?? own[0]);
     find("diagram").scrollIntoView({ block: "nearest" });
@@ -95,6 +100,10 @@ function stepItem(step) {
 function showTimes(steps, found) {
   const positions = steps.flatMap(({ place }) => place?.position ?? []);
   for (const i of found) positions.push(scale.sent[i], scale.until[i]);
+  // The slowest value may have waited on its first node, before any message carried it.
+  for (const { fact } of steps) {
+    if (fact?.type === "last-arrival") positions.push(scale.position(fact.time_us - fact.in_transit_us - fact.held_us));
+  }
   if (positions.length === 0) return;
   const [from, to] = [positions.reduce((a, b) => Math.min(a, b)), positions.reduce((a, b) => Math.max(a, b))];
   const time = to - from < 1000 ? (diagram.last - diagram.first) / 40 : Math.max((to - from) * 0.06, 2000);
@@ -107,19 +116,28 @@ function closeJourney() {
   if (!diagram.journey) return;
   diagram.journey = null;
   find("journey").hidden = true;
+  find("found").replaceChildren();
   diagram.filter();
 }
 
 /** Draws the messages of the journey above the grey ones, and why they were dropped. */
 function drawJourney(context) {
-  const found = diagram.journey.messages;
   const isInView = (i) => scale.sent[i] <= diagram.to && scale.until[i] >= diagram.from;
-  const drawn = [...found].filter((i) => diagram.isDrawn(i) && isInView(i));
+  const drawn = diagram.highlighted().filter(isInView);
   for (const i of drawn) {
     context.lineWidth = 2;
     drawMessage(context, i, seriesColour(messages.rank[messages.kind[i]]));
   }
   if (!scale.isOrdered && diagram.pitch >= 12) drawReasons(context, drawn);
+}
+
+/** Returns a text, with an ellipsis in place of its end if it is wider than `room` pixels. */
+function fitted(context, text, room) {
+  let shown = text;
+  for (let length = text.length - 1; length > 0 && context.measureText(shown).width > room; length -= 1) {
+    shown = `${text.slice(0, length)}…`;
+  }
+  return shown;
 }
 
 /** Writes why messages were dropped, once for each place: attempts that were repeated would overlap. */
@@ -132,9 +150,11 @@ function drawReasons(context, drawn) {
       continue;
     }
     const [, , x, y] = diagram.ends(i);
-    const text = fateInWords(i);
+    if (x < diagram.left || x > diagram.width) continue;
+    const [roomBefore, roomAfter] = [x - 8 - diagram.left, diagram.width - x - 8];
+    const text = fitted(context, fateInWords(i), Math.max(roomBefore, roomAfter));
     const width = context.measureText(text).width;
-    const left = x + 8 + width < diagram.width ? x + 8 : x - 8 - width;
+    const left = width <= roomAfter ? x + 8 : x - 8 - width;
     if (written.some(([a, b, c]) => Math.abs(b - y) < 14 && a < left + width && left < a + c)) continue;
     written.push([left, y, width]);
     shade(context, "card", 0.85, left - 2, y - 8, width + 4, 16);

@@ -15,7 +15,7 @@ async function loadMessages() {
   const count = stored.id.length;
   const sent = sums(stored.sent_us);
   Object.assign(messages, {
-    count, total, names, types, fates, sent, id: sums(stored.id),
+    count, total, names, types: types.map(visible), fates, sent, id: sums(stored.id),
     src: Uint32Array.from(stored.src), dest: Uint32Array.from(stored.dest), kind: Uint32Array.from(stored.kind),
     took: Float64Array.from(stored.took_us), fate: Uint8Array.from(stored.fate),
     again: new Map(stored.again.map(([i, took, fate]) => [i, { took, fate }])),

@@ -1,9 +1,28 @@
 // How people move in the diagram: pointer, wheel, keys and buttons; and the filters.
 
+/** Applies the filters after a change, and shows them on their buttons. */
+function applyFilters() {
+  for (const [id, pressed] of [["types", diagram.types], ["nodes", diagram.lanes]]) {
+    for (const chip of find(id).querySelectorAll("[data-key]")) {
+      chip.setAttribute("aria-pressed", String(pressed.has(Number(chip.dataset.key))));
+    }
+  }
+  find("with-clients").setAttribute("aria-pressed", String(diagram.withClients));
+  diagram.filter();
+}
+
+/** Releases the filters by type and by lane if they hide one of these messages, which the user has asked to see. */
+function releaseFiltersFor(wanted) {
+  if (wanted.every((i) => diagram.passes(i))) return;
+  diagram.types.clear();
+  diagram.lanes.clear();
+  applyFilters();
+}
+
 /** Filter buttons; if none is pressed, everything passes. */
-function chips(id, entries, pressed) {
+function chips(id, entries, pressed, onPress) {
   find(id).replaceChildren(...entries.map(([key, name, paint]) => {
-    const chip = make("button", { type: "button", "aria-pressed": "false" }, name);
+    const chip = make("button", { type: "button", "aria-pressed": "false", "data-key": key }, name);
     if (paint !== undefined) {
       const dot = make("i", {});
       chip.prepend(dot);
@@ -13,24 +32,29 @@ function chips(id, entries, pressed) {
       const on = !pressed.has(key);
       if (on) pressed.add(key);
       else pressed.delete(key);
-      chip.setAttribute("aria-pressed", String(on));
-      diagram.filter();
+      if (on) onPress?.(key);
+      applyFilters();
     });
     return chip;
   }));
 }
 
+/** Whoever chooses a type that only clients send or are sent wants to see it. */
+function includeClientsFor(kind) {
+  if (messages.kind.every((other, i) => other !== kind || hasClient(i))) diagram.withClients = true;
+}
+
 function startFilters() {
   const { types, byFrequency, frequency, rank } = messages;
-  chips("types", byFrequency.map((kind) => [kind, `${types[kind]} ${grouped(frequency[kind])}`, rank[kind]]), diagram.types);
+  const counted = byFrequency.map((kind) => [kind, `${types[kind]} ${grouped(frequency[kind])}`, rank[kind]]);
+  chips("types", counted, diagram.types, includeClientsFor);
   const named = lanes.map(({ name }, lane) => [lane, name]).filter(([lane]) => !isClient(lane));
   chips("nodes", named, diagram.lanes);
   const pressed = String(diagram.withClients);
   const clients = make("button", { type: "button", "aria-pressed": pressed, id: "with-clients" }, "include clients");
   clients.addEventListener("click", () => {
     diagram.withClients = !diagram.withClients;
-    clients.setAttribute("aria-pressed", String(diagram.withClients));
-    diagram.filter();
+    applyFilters();
   });
   find("nodes").prepend(clients);
 }
@@ -38,9 +62,11 @@ function startFilters() {
 /** Lets wheel and drag change the time span of a canvas; passes on other pointer movements, and clicks. */
 function navigate(canvas, hover, click) {
   canvas.addEventListener("wheel", (event) => {
-    if (document.activeElement !== canvas && !event.ctrlKey) return;
+    // The diagram may fill the window, so the wheel alone must go on scrolling the page.
+    const isSideways = Math.abs(event.deltaX) > Math.abs(event.deltaY);
+    if (!isSideways && !event.ctrlKey && !event.metaKey) return;
     event.preventDefault();
-    if (Math.abs(event.deltaX) > Math.abs(event.deltaY)) diagram.pan(event.deltaX / 1000);
+    if (isSideways) diagram.pan(event.deltaX / 1000);
     else diagram.zoom(1.0015 ** event.deltaY, diagram.at(event.offsetX));
   }, { passive: false });
 
@@ -61,6 +87,8 @@ function navigate(canvas, hover, click) {
     canvas.classList.remove("dragged");
   };
   canvas.addEventListener("pointerup", (event) => {
+    // The tooltip could cover what the click opens.
+    tip(event, "");
     if (grip && !grip.moved) click(event);
     release();
   });
@@ -88,16 +116,17 @@ function onKeys(canvas) {
 function startNavigation() {
   const canvas = find("diagram");
   onClick("close-journey", closeJourney);
+  onClick("close-message", () => diagram.select(-1));
   onClick("zoom-in", () => diagram.zoom(0.5));
   onClick("zoom-out", () => diagram.zoom(2));
   onClick("zoom-all", () => diagram.show(diagram.first, diagram.last));
-  onClick("next", () => diagram.step(1));
-  onClick("previous", () => diagram.step(-1));
+  onClick("next", (event) => diagram.step(1).then(() => uncover(event)));
+  onClick("previous", (event) => diagram.step(-1).then(() => uncover(event)));
   navigate(canvas, (event) => {
     const near = diagram.hit(event.offsetX, event.offsetY);
     canvas.style.cursor = near < 0 ? "" : "pointer";
     tip(event, near < 0 ? stderr.at(event.offsetX, event.offsetY) : `${route(near)}: ${messages.types[messages.kind[near]]}\n${fateInWords(near)}`);
-  }, (event) => diagram.select(diagram.hit(event.offsetX, event.offsetY)));
+  }, (event) => diagram.select(diagram.hit(event.offsetX, event.offsetY)).then(() => uncover(event)));
   onKeys(canvas);
   onKeys(find("timeline"));
 

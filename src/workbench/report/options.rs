@@ -24,6 +24,8 @@ pub struct ReportOptions {
     pub store: Option<PathBuf>,
     /// Whether the seed was drawn at random because the user gave none.
     pub is_seed_random: bool,
+    /// The value of `--challenge`, if the test is a challenge.
+    pub challenge: Option<String>,
     /// The line that suggests a swarm after a pass.
     pub swarm_advice: Option<String>,
 }
@@ -50,6 +52,7 @@ impl Default for ReportOptions {
             run_path: RunPath::Latest,
             store: None,
             is_seed_random: false,
+            challenge: None,
             swarm_advice: None,
         }
     }

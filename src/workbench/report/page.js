@@ -1,6 +1,28 @@
 // The texts and metrics of the page, and its start.
 const results = report.results ?? {};
 
+/** Returns the relative path of the store's index, or null if the page has been copied out of its store. */
+function indexPath() {
+  const folders = location.pathname.split("/").slice(0, -1);
+  const isNested = folders.at(-1) === "minimal";
+  const [parent, run] = (isNested ? folders.slice(0, -1) : folders).slice(-2);
+  const runPath = isNested ? "../" : "";
+  if (parent === report.workload) return `${runPath}../../index.html`;
+  // A browser does not resolve the store's symbolic links, which are one level above the runs.
+  return run === "latest" || run === "current" ? `${runPath}../index.html` : null;
+}
+
+/** Says what was tested, and links to the other runs. */
+function showSubject() {
+  find("tested").textContent = `tested: ${visible(fullReport.tested)}`;
+  find("tested").classList.toggle("built-in", fullReport.is_built_in);
+  find("challenge").hidden = fullReport.challenge === null;
+  find("challenge").textContent = `challenge ${fullReport.challenge}`;
+  const index = indexPath();
+  find("all-runs").hidden = index === null;
+  if (index !== null) find("all-runs").href = index;
+}
+
 function header() {
   const word = { none: "no verdict" }[report.verdict] ?? report.verdict;
   document.title = `${report.workload}: ${word}`;
@@ -8,6 +30,7 @@ function header() {
   find("verdict").textContent = word;
   find("verdict").className = report.verdict;
   find("setting").replaceChildren(...define(report.setting));
+  showSubject();
   offerRuns();
   showOpening();
   listExplanations();
@@ -28,7 +51,7 @@ function header() {
     find("overview").before(...document.querySelectorAll("fieldset"));
   }
   find("results").hidden = report.results === null;
-  find("results").querySelector("pre").textContent = JSON.stringify(results, null, 2);
+  find("results").querySelector("pre").textContent = visible(JSON.stringify(results, null, 2));
 }
 
 function figures() {
@@ -99,8 +122,8 @@ async function start() {
   startNavigation();
   startTimeline();
   performance.mark("ready");
-  // Search should not have to wait.
-  requestIdleCallback(bodies);
+  // Search should not have to wait. WebKit has no idle callbacks.
+  (window.requestIdleCallback ?? setTimeout)(bodies);
 }
 
 /** Fulfilled when everything is shown. */

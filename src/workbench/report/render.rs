@@ -81,6 +81,7 @@ impl RunReport<'_> {
             outcome,
             assessment,
             config,
+            challenge: self.challenge.as_deref(),
             remarks: &self.html_remarks(),
             findings,
             op_messages,

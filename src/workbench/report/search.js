@@ -15,42 +15,63 @@ function parsed(text) {
   }
 }
 
-/** Whether a number, a string or a key that `fits` stands anywhere in a body; also in a text that is JSON itself. */
-function carries(body, fits) {
+/** The fields of a body in which a number, a string or a key that `fits` stands; also in a text that is JSON itself. */
+function fieldsWith(body, fits) {
   const inside = (part) => {
     if (typeof part === "string") return fits(part) || (/^[[{]/.test(part) && typeof parsed(part) === "object" && inside(parsed(part)));
     if (part === null || typeof part !== "object") return fits(String(part));
     if (Array.isArray(part)) return part.some(inside);
     return Object.entries(part).some(([key, member]) => fits(key) || inside(member));
   };
-  return Object.entries(body).some(([key, member]) => !ENVELOPE.includes(key) && inside(member));
+  return Object.keys(body).filter((key) => !ENVELOPE.includes(key) && inside(body[key]));
 }
 
-/** The messages with a value that is the text, or else with one in which it is a word. */
-async function carriers(text) {
+/** The messages with a value that is the text, or else with one in which it is a word, each with the matching fields. */
+async function matches(text) {
   const { texts, lists } = await bodies();
   const listed = listsWith(lists, text);
   const raw = JSON.stringify(text).slice(1, -1);
-  const among = (fits) => [...texts.keys()].slice(0, messages.count).filter((i) => listed.has(i) ||
-    ((texts[i].includes(raw) || texts[i].includes("\\")) && carries(parsed(texts[i]), fits)));
+  const among = (fits) => {
+    const found = new Map();
+    for (let i = 0; i < messages.count; i += 1) {
+      // A long list is stored apart from its body, so only its matching element is put back.
+      const body = listed.has(i) ? texts[i].slice(0, lists.get(i).at + 1) + text + texts[i].slice(lists.get(i).at + 1) : texts[i];
+      if (!body.includes(raw) && !body.includes("\\")) continue;
+      const fields = fieldsWith(parsed(body), fits);
+      if (fields.length > 0) found.set(i, fields);
+    }
+    return found;
+  };
   const whole = among((part) => part === text);
-  if (whole.length > 0) return { found: whole };
+  if (whole.size > 0) return { fields: whole };
   const word = new RegExp(`(^|[^\\w.])${text.replace(/[.*+?^${}()|[\]\\]/g, "\\$&")}($|[^\\w.])`);
-  return { found: among((part) => word.test(part)), isPart: true };
+  return { fields: among((part) => word.test(part)), isPart: true };
 }
 
-/** The first message that brought each participant the value, as steps. */
-function arrivals(found) {
-  const had = new Set(found.slice(0, 1).map((i) => ends.src[i]));
-  const steps = [];
-  const delivered = found.filter(wasDelivered).sort((a, b) => messages.sent[a] + messages.took[a] - messages.sent[b] - messages.took[b]);
-  for (const i of delivered) {
-    if (had.has(ends.dest[i]) || isClient(ends.dest[i])) continue;
-    had.add(ends.dest[i]);
-    steps.push({ time_us: messages.sent[i] + messages.took[i], node: messages.names[messages.dest[i]], messages: [messages.id[i]],
-      sentence: `${messages.names[messages.dest[i]]} was first sent the value by ${messages.names[messages.src[i]]} (message ${messages.id[i]}).` });
+/**
+ * Lists the first match for each receiver, type and field, as steps. A message that arrived is preferred. The page cannot
+ * tell a client's value from a counter or an ID with the same digits, so a step names the field and claims nothing more.
+ */
+function firstMatches(fields, typed) {
+  const timeOf = (i) => messages.sent[i] + (wasDelivered(i) ? messages.took[i] : 0);
+  const toServers = [...fields.keys()].filter((i) => !isClient(ends.dest[i]));
+  toServers.sort((a, b) => wasDelivered(b) - wasDelivered(a) || timeOf(a) - timeOf(b));
+  const first = new Map();
+  for (const i of toServers) {
+    const key = JSON.stringify([ends.dest[i], messages.kind[i], fields.get(i)]);
+    if (!first.has(key)) first.set(key, i);
   }
-  return steps;
+  const step = (i) => {
+    const names = fields.get(i).map((name) => JSON.stringify(name)).join(" and ");
+    const fate = wasDelivered(i) ? "" : `, ${fateInWords(i)}`;
+    const to = messages.names[messages.dest[i]];
+    const node = wasDelivered(i) ? to : messages.names[messages.src[i]];
+    return { time_us: timeOf(i), node, to, messages: [messages.id[i]], fate: fateName(messages.fate[i]),
+      sentence: `${route(i)}: ${messages.types[messages.kind[i]]} has ${typed} in ${names} (message ${messages.id[i]})${fate}.` };
+  };
+  const steps = [...first.values()].sort((a, b) => timeOf(a) - timeOf(b)).map(step);
+  if (steps.length === 0) return [];
+  return [{ sentence: "This list has the first match for each receiver and field. A field may mean something else, such as a count." }, ...steps];
 }
 
 /** Says that nothing was found; what an earlier search found is no longer shown. */
@@ -65,13 +86,14 @@ const SEARCHES = {
   async value(typed) {
     // A string may be typed as JSON, in quotes.
     const text = /^".*"$/.test(typed) ? String(parsed(typed)) : typed;
-    const { found, isPart } = await carriers(text);
+    const { fields, isPart } = await matches(text);
+    const found = [...fields.keys()];
     const missing = [...(await bodies()).lists.values()].filter(({ more }) => more === undefined).length;
     const but = missing > 0 ? ` The long lists of ${plural(missing, "later message")} are not included in this report.` : "";
     if (found.length === 0) return miss(`No message contains ${typed}.${but}`);
     const dropped = found.filter((i) => !wasDelivered(i)).length;
     const outcome = `${plural(found.length, "message")} with ${typed}${isPart ? " inside a string" : ""}${dropped > 0 ? `, ${dropped} not delivered` : ""}`;
-    goToJourney({ title: outcome, steps: arrivals(found), others: found });
+    goToJourney({ title: outcome, steps: firstMatches(fields, typed), others: found });
     return `${outcome}.${but}`;
   },
 
@@ -79,6 +101,7 @@ const SEARCHES = {
     const i = messages.byId.get(Number(text));
     if (i === undefined) return miss(`No message has ID ${text}.`);
     closeJourney();
+    releaseFiltersFor([i]);
     if (hasClient(i) && !diagram.withClients) find("with-clients").click();
     diagram.reveal(i);
     find("diagram-section").scrollIntoView({ block: "start" });
@@ -97,7 +120,9 @@ const SEARCHES = {
 async function search(by, text) {
   await loaded;
   find("found").className = "";
-  find("found").textContent = await SEARCHES[by](text.trim());
+  find("found").textContent = visible(await SEARCHES[by](text.trim()));
+  // The terminal may cite the values, messages and operations of the full run, which the minimal test numbers anew.
+  if (showsMinimalRun) find("found").append(" Only the minimal test was searched, not the ", make("a", { href: "?full" }, "Full run"), ".");
 }
 
 function startSearch() {

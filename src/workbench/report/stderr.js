@@ -45,7 +45,7 @@ const stderr = {
     const [begin, end] = [lowerBound(times, from), lowerBound(times, to)];
     const shown = lines.slice(begin, Math.min(end, begin + most));
     if (end - begin > most) shown.push(`… ${plural(end - begin - most, "more line")}`);
-    return shown.join("\n");
+    return visible(shown.join("\n"));
   },
 
   /** What the marks at a position stand for. */

@@ -19,6 +19,7 @@ use gossip_gloomers_diagnosis::explain;
 pub use gossip_gloomers_diagnosis::findings::MINIMAL_TEST;
 use gossip_gloomers_simulator::cluster::program::file_name;
 use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
+use gossip_gloomers_simulator::runner::{TestConfig, TestError};
 use index::IndexRow;
 use serde::Serialize;
 use thiserror::Error;
@@ -312,7 +313,7 @@ impl RunFolder {
     pub fn write_html_report(&mut self, run: &Run<'_>) {
         self.write_page(run);
         if !self.is_nested {
-            self.add_to_index(run);
+            self.add_to_index(&IndexRow::of(run));
         }
     }
 
@@ -345,9 +346,14 @@ impl RunFolder {
         }
     }
 
+    /// Adds a test that `error` has kept from running to the index of all runs.
+    pub fn add_error_to_index(&mut self, config: &TestConfig, challenge: Option<&str>, error: &TestError) {
+        self.add_to_index(&IndexRow::of_error(config, challenge, error));
+    }
+
     /// Stores the run's row, and then regenerates the index, which reads the rows of all runs.
-    fn add_to_index(&mut self, run: &Run<'_>) {
-        self.write_json(index::ROW, &IndexRow::of(run));
+    fn add_to_index(&mut self, row: &IndexRow) {
+        self.write_json(index::ROW, row);
         let index_page = self.root.join("index.html");
         self.attempt(|store| index::update(&store.root, &store.folder).map_err(error_for("write", &index_page)));
     }

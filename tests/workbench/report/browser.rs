@@ -15,6 +15,9 @@ use test_support::tools;
 const NAMES: [&str; 4] =
     ["chromium", "chromium-browser", "google-chrome", "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome"];
 
+/// The protocol's bit for the Ctrl key.
+pub(crate) const CTRL: u8 = 2;
+
 /// Shell script that runs the browser with the protocol's pipes on descriptors 3 and 4, and then removes its profile.
 const LAUNCH_SCRIPT: &str = r#"
     profile=$(mktemp -d)
@@ -166,11 +169,14 @@ impl Browser {
         }
     }
 
-    /// Turns the mouse wheel at `position`, which is an expression as in [`Self::click`].
-    pub(crate) fn wheel(&mut self, position: &str, delta_y: i32) {
+    /// Turns the mouse wheel at `position`, which is an expression as in [`Self::click`]. `modifiers` has a bit for
+    /// each key that is held, such as [`CTRL`].
+    pub(crate) fn wheel(&mut self, position: &str, delta_y: i32, modifiers: u8) {
         let position = self.evaluate(position);
-        let params =
-            json!({ "type": "mouseWheel", "x": position[0], "y": position[1], "deltaX": 0, "deltaY": delta_y });
+        let params = json!({
+            "type": "mouseWheel", "x": position[0], "y": position[1], "deltaX": 0, "deltaY": delta_y,
+            "modifiers": modifiers,
+        });
         self.call("Input.dispatchMouseEvent", &params);
     }
 

@@ -4,6 +4,9 @@ use std::fs;
 use std::process::Child;
 
 use serde_json::json;
+use test_support::binary::can_trace_python;
+use test_support::executables;
+use test_support::run::{Folder, Outcome};
 
 use crate::report::Store;
 use crate::report::page::{assert_no_errors, center_of, open_report};
@@ -34,17 +37,56 @@ fn the_index_shows_metrics_and_links_to_reports_even_with_unusual_folder_names()
     let cells = "[...document.querySelector('tbody tr').cells].map((cell) => cell.textContent)";
     let (cells, results) = (browser.evaluate(cells), store.results());
     let ok = results["stats"]["ok-count"].to_string();
-    assert_eq!((&cells[1], &cells[2], &cells[3]), (&json!("echo"), &json!("valid"), &json!(ok)));
-    assert_eq!((&cells[4], &cells[5], &cells[9]), (&json!("0"), &json!("0"), &json!("77")));
+    assert_eq!((&cells[0], &cells[3], &cells[5]), (&json!("valid"), &json!("echo"), &json!(ok)));
+    assert_eq!((&cells[6], &cells[7], &cells[11]), (&json!("0"), &json!("0"), &json!("77")));
     for row in 1..=2 + hostile.len() {
         browser.open(&index);
-        let workload = browser.text(&format!("tbody tr:nth-child({row}) td:nth-child(2)"));
+        let workload = browser.text(&format!("tbody tr:nth-child({row}) td:nth-child(4)"));
         browser.await_load(|browser| browser.click(&center_of(&format!("tbody tr:nth-child({row}) a"))));
         assert_eq!(browser.evaluate("document.title"), "echo: valid", "{workload}");
         let folder = browser.evaluate("decodeURIComponent(location.pathname.split('/').at(-3))");
         assert_eq!(folder, workload, "the link should point to this row's folder");
     }
     assert_no_errors(&mut browser);
+}
+
+#[test]
+fn a_report_and_its_row_name_the_program_and_the_challenge_and_every_path_to_the_report_leads_to_the_index() {
+    let store = Store::with_run("--challenge 1");
+    let Some(mut browser) = open_report(&store) else { return };
+    let root = store.folder.path().join("store");
+    browser.resize(400, 800);
+    for folder in [store.latest(), root.join("latest"), root.join("current"), root.join("echo/latest")] {
+        browser.open(&format!("file://{}", folder.join("report.html").display()));
+        assert_eq!(browser.text("#tested"), "tested: built-in echo node (no --bin)");
+        assert_eq!(browser.text("#challenge"), "challenge 1");
+        browser.await_load(|browser| browser.click(&center_of("#all-runs")));
+        assert_eq!(browser.evaluate("document.title"), "gloomers: runs", "{}", folder.display());
+    }
+    let in_sight = "[...document.querySelector('tbody tr').cells].slice(0, 3)\
+        .filter((cell) => cell.getBoundingClientRect().right <= innerWidth).map((cell) => cell.textContent)";
+    assert_eq!(browser.evaluate(in_sight), json!(["valid", "built-in echo node (no --bin)", "1"]));
+    assert_no_errors(&mut browser);
+}
+
+#[test]
+fn a_crash_and_a_failed_start_are_failures_in_the_index_at_once() {
+    if !can_trace_python("the index of programs that fail") {
+        return;
+    }
+    let store = Store { folder: Folder::new() };
+    executables::write(&store.folder.path().join("echo"), "#!/bin/sh\nexit 3\n");
+    let crashes = concat!(env!("REPOSITORY"), "/tests/explain/programs/echo_crashes.py");
+    for (program, name, verdict) in [("./echo", "./echo", ">did not start<"), (crashes, "crashes.py", ">crashed<")] {
+        Outcome::of(store.command(SHORT).args(["--bin", program]));
+        let index = store.folder.read("store/index.html");
+        let newest = index.lines().find(|line| line.starts_with("<tr>")).expect("a row");
+        assert!(newest.starts_with("<tr><td class=\"invalid\">") && newest.contains(verdict), "{newest}");
+        assert!(newest.contains(&format!("{name}</td>")), "{newest}");
+    }
+
+    store.folder.run("challenges --only 1 --bin-dir .");
+    assert_eq!(store.folder.read("store/index.html").matches("/echo</td><td>1</td>").count(), 1);
 }
 
 #[test]
@@ -62,7 +104,7 @@ fn the_index_lists_every_run_even_if_several_finish_at_once() {
     let html = fs::read_to_string(store.folder.path().join("store/index.html")).expect("a list");
     let runs = fs::read_dir(store.folder.path().join("store/echo")).expect("a folder");
     let names = runs.map(|run| run.expect("an entry").file_name().into_string().expect("UTF-8"));
-    let listed = names.filter(|name| html.contains(&format!(">{name}</a></td><td>echo</td><td class=\"valid\">")));
+    let listed = names.filter(|name| html.contains(&format!("{}/report.html\">valid<", name.replace('+', "%2B"))));
     assert_eq!(listed.count(), 1 + CONCURRENT_RUNS * ROUNDS, "{html}");
     assert!(html.ends_with("</html>\n"));
 }

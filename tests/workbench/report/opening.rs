@@ -1,11 +1,42 @@
 //! Tests the first screen of the page of a failed test.
 
-use crate::report::browser::Browser;
+use crate::report::Store;
 use crate::report::journey::failed_run;
-use crate::report::page::{assert_no_errors, open_report, settle};
+use crate::report::page::{assert_holds, assert_no_errors, open_report, settle};
 
-fn assert_holds(browser: &mut Browser, claim: &str) {
-    assert_eq!(browser.evaluate(claim), true, "{claim}");
+#[test]
+fn a_missed_challenge_opens_with_its_limit_and_the_path_of_the_slowest_value() {
+    let store = Store::with_run("--challenge 3d --seed 1 -- --max-staleness 1700ms");
+    let Some(mut browser) = open_report(&store) else { return };
+    let first = browser.text("#opening p");
+    assert!(first.contains("ms of median latency, but challenge 3d requires less than 400"), "{first}");
+    assert_holds(&mut browser, "diagram.journey.messages.size === firstFinding.steps[0].fact.hops");
+    assert_holds(&mut browser, "diagram.highlighted().every((i) => scale.sent[i] >= diagram.from)");
+    assert_no_errors(&mut browser);
+}
+
+#[test]
+fn no_step_of_a_long_finding_is_hidden_in_a_box() {
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(store) else { return };
+    browser.evaluate("showJourney({ title: '', steps: Array(50).fill({ sentence: 'A step.' }) })");
+    assert_holds(&mut browser, "[...find('journey').children].every((it) => it.scrollHeight <= it.clientHeight + 1)");
+}
+
+#[test]
+fn the_reason_for_a_dropped_message_stays_within_a_narrow_diagram() {
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(store) else { return };
+    browser.resize(300, 800);
+    settle(&mut browser);
+    browser.evaluate(
+        "written = []; pen = find('diagram').getContext('2d'); \
+         pen.fillText = (text, x) => text.startsWith('dropped') && written.push([x, x + pen.measureText(text).width]); \
+         dropped = [...diagram.journey.messages].find((i) => !wasDelivered(i)); \
+         diagram.show(scale.ended[dropped] - 2e5, scale.ended[dropped] + 2e5); diagram.paint(0, true)",
+    );
+    assert_holds(&mut browser, "written.length > 0");
+    assert_holds(&mut browser, "written.every(([left, right]) => left >= diagram.left && right <= diagram.width)");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use test_support::patience::poll_until;
 use test_support::skip::skip;
 
 use crate::report::Store;
-use crate::report::browser::Browser;
+use crate::report::browser::{Browser, CTRL};
 
 pub(super) const CHALLENGE_3D: &str = "-w broadcast --node-count 25 --time-limit 20 --rate 100 --latency 100 --seed 1";
 
@@ -31,6 +31,12 @@ pub(crate) fn settle(browser: &mut Browser) {
 
 pub(crate) fn assert_no_errors(browser: &mut Browser) {
     assert_eq!(browser.errors(), [""; 0]);
+}
+
+/// Asserts that a JavaScript expression is true in the page.
+#[track_caller]
+pub(crate) fn assert_holds(browser: &mut Browser, claim: &str) {
+    assert_eq!(browser.evaluate(claim), true, "{claim}");
 }
 
 /// Returns a JavaScript expression that scrolls an element into view and evaluates to the position of its center.
@@ -135,11 +141,11 @@ fn a_long_body_is_shown_truncated_but_can_be_expanded_and_searched() {
     settle(&mut browser);
     let shown = |browser: &mut Browser| browser.text("#message pre").len();
     let truncated_len = shown(&mut browser);
-    let more = browser.text("#message button");
+    let more = browser.text("#whole-body");
     assert!(more.starts_with("show ") && more.ends_with(" more characters"), "{more}");
-    browser.click(&center_of("#message button"));
+    browser.click(&center_of("#whole-body"));
     assert!(shown(&mut browser) > truncated_len);
-    assert_eq!(browser.evaluate("document.querySelector('#message button').hidden"), true);
+    assert_eq!(browser.evaluate("find('whole-body').hidden"), true);
 
     let target = values.len() - 1;
     browser.evaluate(&format!("search('value', '{target}')"));
@@ -176,9 +182,8 @@ fn the_diagram_can_be_zoomed_and_filtered_by_type_and_node() {
     let whole = width(&mut browser);
     browser.click(&center_of("#zoom-in"));
     assert!((width(&mut browser) - whole / 2.0).abs() < 1.0);
-    browser.click(&center_of("#diagram"));
-    browser.wheel(&center_of("#diagram"), -500);
-    poll_until("the wheel to zoom the focused diagram", || (width(&mut browser) < whole / 3.0).then_some(()));
+    browser.wheel(&center_of("#diagram"), -500, CTRL);
+    poll_until("the wheel to zoom the diagram", || (width(&mut browser) < whole / 3.0).then_some(()));
 
     browser.click(&center_of("#zoom-all"));
     let everything = browser.evaluate("diagram.chosen.length").as_u64().expect("a count");

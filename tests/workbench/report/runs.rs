@@ -45,10 +45,13 @@ fn a_copy_of_the_page_opens_on_the_minimal_test_and_leads_to_the_full_run_and_ba
     let Some(mut browser) = open_report(&store) else { return };
     assert_eq!(browser.evaluate("find('files').firstChild.getAttribute('href')"), "minimal/history.txt");
     assert_is_drawn_as_a_plan(&mut browser);
+    browser.evaluate("search('message', '111')");
+    assert_eq!(browser.text("#found a[href='?full']"), "Full run");
 
     let copy = store.folder.path().join("copy.html");
     std::fs::copy(store.latest().join("report.html"), &copy).expect("the page can be copied");
     browser.open(&format!("file://{}", copy.display()));
+    assert_eq!(browser.evaluate("find('all-runs').hidden"), true, "a copy has no index");
     let mut messages = Vec::new();
     for name in ["Minimal test", "Full run", "Minimal test"] {
         messages.push(browser.evaluate("loaded.then(() => messages.count)").as_u64().expect("a number"));

@@ -284,6 +284,7 @@ impl ChallengeRunner {
             options.report.check_timeout = timeout;
         }
         options.report.store.clone_from(&self.store);
+        options.report.challenge = Some(challenge.id());
 
         // The limits depend on `has_challenge_rules`, so that is set first.
         options.config.has_challenge_rules = program.is_some();
@@ -425,8 +426,8 @@ fn run_as_test(
     // Refer to the run by its folder, because the `latest` link will point to the next challenge's run.
     options.report.run_path = RunPath::Folder;
 
-    let store = phases::create_store(output, &options.config);
-    match phases::run(&options, &store, interrupts) {
+    let mut store = phases::create_store(output, &options.config);
+    match phases::run(&options, &mut store, interrupts) {
         Ok(outcome) => finish_test(challenge, &options, outcome, store, interrupts),
         Err(TestError::Halt(Halt::Interrupted)) => not_run(NotRun::Interrupted),
         Err(failure) => not_run(NotRun::Failed(failure.to_string())),

@@ -34,7 +34,8 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let workload = if table.has("workload") { WorkloadChoice::Named } else { WorkloadChoice::Omitted };
     let config = configure(&given, workload, challenge);
 
-    let report = read_report_options(arguments, &given, &mut reader);
+    let mut report = read_report_options(arguments, &given, &mut reader);
+    report.challenge = challenge.map(Challenge::id);
     let test_count = reader.count("test-count", arguments.test_count.as_ref(), u64::MAX);
     let experiments = reader.value("experiments", time.experiments.as_ref(), parse_experiments);
     let until = read_first_stop(time, &config, &mut reader);

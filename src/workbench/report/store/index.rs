@@ -1,4 +1,4 @@
-//! Writes `store/index.html`, which lists the stored runs, newest first, with their verdicts, metrics and reports.
+//! Writes `store/index.html`, which lists the stored runs, newest first, with their verdicts, programs and reports.
 //!
 //! The page is static and needs no server. Each run writes its row to `index.json` in its own folder, then takes a lock
 //! and regenerates the page from all folders. The lock ensures that no run is missed when two finish at once.
@@ -9,12 +9,15 @@ use std::io;
 use std::path::Path;
 use std::str::FromStr;
 
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_simulator::cluster::Halt;
 use gossip_gloomers_simulator::judge::Results;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
+use gossip_gloomers_simulator::runner::{TestConfig, TestError};
 use serde::{Deserialize, Serialize};
 use tz::UtcDateTime;
 
-use super::NANOS_PER_MILLI;
+use super::{ERROR, NANOS_PER_MILLI};
 use crate::report::Run;
 use crate::report::entries::lock_if_supported;
 use crate::report::escape::Escaped;
@@ -30,11 +33,21 @@ const TITLE: &str = "<title>gloomers: runs</title>";
 /// The file in a run's folder that holds its row.
 pub(super) const ROW: &str = "index.json";
 
+/// The texts that stand in place of a verdict.
+const CRASHED: &str = "crashed";
+const NOT_STARTED: &str = "did not start";
+const NOT_FINISHED: &str = "not finished";
+/// The text that releases up to 0.1.4 stored for a crash.
+const EARLIER_CRASHED: &str = "no verdict";
+
 /// The data that the index shows for one run, apart from its name.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct IndexRow {
-    /// The verdict as one word, as in the HTML report.
+    /// The verdict as one word, or the reason why there is none.
     verdict: String,
+    /// The program that was tested. Releases up to 0.1.4 stored neither the program nor the challenge.
+    tested: Option<String>,
+    challenge: Option<String>,
     seed: u64,
     /// The numbers of operations that succeeded, failed, and are indeterminate.
     operations: Option<[usize; 3]>,
@@ -48,10 +61,25 @@ impl IndexRow {
             [total.ok, total.fail, total.info]
         };
         Self {
-            verdict: run.assessment.map_or("no verdict", |it| it.conclusion().word).to_owned(),
+            verdict: run.assessment.map_or(CRASHED, |it| it.conclusion().word).to_owned(),
+            tested: Some(run.config.describe_nodes()),
+            challenge: run.challenge.map(str::to_owned),
             seed: run.config.seed,
             operations: run.results().map(counts),
             metrics: run.results().map(Metrics::of).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the row of a test that `error` has kept from running.
+    pub(super) fn of_error(config: &TestConfig, challenge: Option<&str>, error: &TestError) -> Self {
+        let verdict = if matches!(error, TestError::Halt(Halt::Interrupted)) { NOT_FINISHED } else { NOT_STARTED };
+        Self {
+            verdict: verdict.to_owned(),
+            tested: Some(config.describe_nodes()),
+            challenge: challenge.map(str::to_owned),
+            seed: config.seed,
+            operations: None,
+            metrics: Metrics::default(),
         }
     }
 
@@ -135,16 +163,27 @@ fn write_page(page: &mut String, root: &Path, entries: &[IndexEntry]) -> fmt::Re
     writeln!(page, "</tbody></table></div></body></html>")
 }
 
-/// Appends the table row of a run. A run without a readable [`ROW`] file is shown as not finished.
+/// Appends the table row of a run. The verdict comes first, so that a narrow window shows it. It links to the report,
+/// or else to the error that kept the test from running.
 fn write_row(page: &mut String, root: &Path, IndexEntry { workload, name, .. }: &IndexEntry) -> fmt::Result {
     let folder = root.join(workload).join(name);
     let row = IndexRow::read(&folder);
     let link = format!("./{}/{}/", Encoded(workload), Encoded(name));
-    let report = if folder.join("report.html").exists() { "report.html" } else { "" };
-    let verdict = Escaped(row.as_ref().map_or("not finished", |row| &row.verdict));
+    let report = ["report.html", ERROR].into_iter().find(|file| folder.join(file).exists()).unwrap_or_default();
 
-    write!(page, "<tr><td><a href=\"{link}{report}\">{}</a></td>", Escaped(name))?;
-    write!(page, "<td>{}</td><td class=\"{verdict}\">{verdict}</td>", Escaped(workload))?;
+    let verdict = match &row {
+        Some(row) => row.verdict.as_str(),
+        // Releases up to 0.1.4 stored no row for a failed start.
+        None if report == ERROR => NOT_STARTED,
+        None => NOT_FINISHED,
+    };
+    let class = if matches!(verdict, CRASHED | EARLIER_CRASHED | NOT_STARTED) { "invalid" } else { verdict };
+    write!(page, "<tr><td class=\"{}\"><a href=\"{link}{report}\">{}</a></td>", Escaped(class), Escaped(verdict))?;
+
+    let tested = row.as_ref().and_then(|row| row.tested.as_deref()).unwrap_or_default();
+    let challenge = row.as_ref().and_then(|row| row.challenge.as_deref()).unwrap_or_default();
+    write!(page, "<td class=\"tested\">{}</td><td>{}</td>", Escaped(&one_line(tested)), Escaped(challenge))?;
+    write!(page, "<td>{}</td><td><a href=\"{link}{report}\">{}</a></td>", Escaped(workload), Escaped(name))?;
     write_figures(page, row.as_ref())?;
     writeln!(page, "<td><a href=\"{link}\">files</a></td></tr>")
 }
@@ -248,17 +287,19 @@ const HEAD: &str = "\
 --good:#197a3e;--bad:#c02637;--doubt:#8f5f00}\
 @media(prefers-color-scheme:dark){:root{--paper:#12161c;--ink:#e4e9f0;--soft:#98a4b3;--line:#303946;--link:#7fb0ff;\
 --good:#58c983;--bad:#ff7b86;--doubt:#e3b341}}\
-body{margin:0 auto;padding:1.5rem;max-width:80rem;background:var(--paper);color:var(--ink);\
-font:15px/1.5 system-ui,sans-serif}.wide{overflow-x:auto}a{color:var(--link)}table{border-collapse:collapse;width:100%}\
-th,td{text-align:left;padding:.3rem 1rem .3rem 0;border-bottom:1px solid var(--line);\
+body{margin:0 auto;padding:1rem;max-width:90rem;background:var(--paper);color:var(--ink);\
+font:14px/1.5 system-ui,sans-serif}.wide{overflow-x:auto}a{color:var(--link)}table{border-collapse:collapse;width:100%}\
+th,td{text-align:left;padding:.3rem .6rem .3rem 0;border-bottom:1px solid var(--line);\
 font-variant-numeric:tabular-nums}th{color:var(--soft);font-weight:400}.figure{text-align:right}\
+td{white-space:nowrap}td:first-child a{color:inherit}.tested{white-space:normal;overflow-wrap:anywhere;min-width:9rem}\
 .valid{color:var(--good)}.invalid{color:var(--bad)}
-.unknown,.stalled,.inconclusive{color:var(--doubt)}</style></head><body><h1>Runs</h1>
+.unknown,.stalled,.flooded,.inconclusive{color:var(--doubt)}</style></head><body><h1>Runs</h1>
 ";
 
 const TABLE: &str = "\
 <div class=\"wide\"><table><thead><tr>\
-<th scope=\"col\">run</th><th scope=\"col\">workload</th><th scope=\"col\">verdict</th>\
+<th scope=\"col\">verdict</th><th scope=\"col\">tested</th><th scope=\"col\">challenge</th>\
+<th scope=\"col\">workload</th><th scope=\"col\">run</th>\
 <th scope=\"col\" class=\"figure\">ok</th><th scope=\"col\" class=\"figure\">failed</th>\
 <th scope=\"col\" class=\"figure\">indeterminate</th><th scope=\"col\" class=\"figure\">messages per operation</th>\
 <th scope=\"col\" class=\"figure\">median stable latency (ms)</th>\
@@ -268,6 +309,8 @@ const TABLE: &str = "\
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     /// Creates a run's folder, including its index row if the run has a verdict.
@@ -276,8 +319,9 @@ mod tests {
         fs::create_dir_all(&folder).expect("created");
         if let Some(verdict) = verdict {
             let metrics = Metrics { msgs_per_op: Some(1.25), median_ms: Some(7.0), max_ms: None };
-            let row = IndexRow { verdict: verdict.to_owned(), seed: u64::MAX, operations: Some([10, 2, 3]), metrics };
-            fs::write(folder.join(ROW), serde_json::to_string(&row).expect("JSON")).expect("written");
+            // These are the fields that every release has stored.
+            let row = json!({ "verdict": verdict, "seed": u64::MAX, "operations": [10, 2, 3], "metrics": metrics });
+            fs::write(folder.join(ROW), row.to_string()).expect("written");
             fs::write(folder.join("report.html"), "").expect("written");
         }
     }
@@ -300,7 +344,7 @@ mod tests {
         let rows = rows(&page);
         assert_eq!(rows.len(), 3, "{page}");
         let echo = "<a href=\"./echo/20260101T170000.000-0500/report.html\">20260101T170000.000-0500</a>";
-        assert!(rows[0].contains(echo) && rows[0].contains("<td class=\"valid\">valid</td>"), "{}", rows[0]);
+        assert!(rows[0].contains(echo) && rows[0].starts_with("<tr><td class=\"valid\">"), "{}", rows[0]);
         for figure in ["10", "2", "3", "1.25", "7", "18446744073709551615"] {
             assert!(rows[0].contains(&format!("<td class=\"figure\">{figure}</td>")), "{figure}: {}", rows[0]);
         }
@@ -315,8 +359,20 @@ mod tests {
         let page = page(root.path()).expect("a page");
         let link =
             "<a href=\"./javascript%3Aalert%28%27%22%3Cb%3E%20%25%C3%A9/20260101T170000.000%2B0000/report.html\">";
-        let name = "<td>javascript:alert(&#39;&quot;&lt;b&gt; %é</td><td class=\"&lt;i&gt;\">&lt;i&gt;</td>";
-        assert!(page.contains(link) && page.contains(name), "{page}");
+        let name = "<td>javascript:alert(&#39;&quot;&lt;b&gt; %é</td>";
+        assert!(page.contains(link) && page.contains(name) && !page.contains("<i>"), "{page}");
+    }
+
+    #[test]
+    fn the_crashes_and_failed_starts_of_earlier_releases_are_failures() {
+        let root = tempfile::tempdir().expect("a folder");
+        let failed_start = "echo/20260101T180000.000+0000";
+        make(root.path(), "echo/20260101T170000.000+0000", Some("no verdict"));
+        make(root.path(), failed_start, None);
+        fs::write(root.path().join(failed_start).join(ERROR), "n0 exited").expect("written");
+        let page = page(root.path()).expect("a page");
+        assert_eq!(page.matches("<tr><td class=\"invalid\">").count(), 2, "{page}");
+        assert!(page.contains("/error.txt\">did not start<"), "{page}");
     }
 
     #[test]

@@ -13,7 +13,11 @@ impl Oracle {
         let is_last = self.first_had(fact.text("node"), context)? == last && fact["time_us"] == last;
         let is_split = fact.int("in_transit_us") + fact.int("held_us") == last - first;
         let is_hold = self.first_had(fact.text("longest_holder"), context)? + fact.int("longest_hold_us") <= last;
-        Some(is_last && is_split && is_hold && fact.count("hops") < self.nodes.len())
+        let path: Vec<_> = fact.list("path").iter().map(|id| self.message(id)).collect();
+        let is_path = path.len() == fact.count("hops")
+            && path.windows(2).all(|pair| pair[0]["dest"] == pair[1]["src"])
+            && path.last()?["dest"] == fact["node"];
+        Some(is_last && is_split && is_hold && is_path && fact.count("hops") < self.nodes.len())
     }
 
     pub(super) fn are_counted_by_type(&self, fact: &Value) -> bool {
