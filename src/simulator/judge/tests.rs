@@ -275,6 +275,16 @@ fn nodes_that_serve_nothing_pass_no_plan() {
 }
 
 #[test]
+fn an_excuse_names_the_pause_and_not_a_later_fault_that_is_harmless() {
+    for harmless in ["skew n0 1.01", "slow n0 10ms"] {
+        let steps = [(1, "pause n0"), (2, r#"invoke n0 {"type": "generate"}"#), (3, harmless), (9, "resume")];
+        let assessment = assessed(&planned(WorkloadKind::UniqueIds, &steps));
+        let stats = assessment.checks.iter().find(|it| it.check == Check::Stats).expect("the check ran");
+        assert!(stats.reason().contains("excused by the pause of n0"), "{}", stats.reason());
+    }
+}
+
+#[test]
 fn a_plan_excuses_a_failed_operation_only_if_a_fault_explains_it() {
     let steps = [(2, "kill n0"), (3, r#"invoke n0 {"type": "generate"}"#), (9, "start")];
     let config = planned(WorkloadKind::UniqueIds, &steps);
