@@ -99,3 +99,38 @@ fn a_fault_in_the_last_step_of_a_plan_is_healed_before_the_fault_free_period() {
     let Outcome { status, text, .. } = run(folder.path(), line);
     assert_eq!(status, 0, "{text}");
 }
+
+/// The test that version 0.1.4 saved for `wasm_panic.js`, whose crash it knew as `crashed:exit-1`.
+const SAVED_FOR_WASM_PANIC: &str = r#"version = 4
+
+[test]
+finding = "n0 crashed after 0.1 s (exit status: 1); it wrote to stderr: Node.js v20.20.2"
+repetitions = 2
+needs = ["program"]
+
+[options]
+workload = "echo"
+seed = 1
+node-count = 1
+jitter = "none"
+
+[plan]
+
+[[step]]
+at = "0.1s"
+do = 'invoke n0 {"type":"echo","echo":"Please echo 109"}'
+"#;
+
+#[test]
+fn a_test_that_was_saved_for_the_former_kind_of_a_panic_in_webassembly_fails_until_the_fix() {
+    let Some((folder, _)) = super::program("wasm_panic.js") else { return };
+    fs::write(folder.join("saved.toml"), SAVED_FOR_WASM_PANIC).expect("write the file");
+    let regress =
+        |rest: &str| run(&folder, &format!(r#"gloomers regress saved.toml --bin "$SOURCES/wasm_panic.js" {rest}"#));
+
+    let report = regress("").expect_status(1);
+    assert!(mentions(&report, "panicked at src/store.rs:114:42: the parent is missing"), "{report}");
+    let report = regress("--known crashed:panic@store.rs:114").text;
+    assert!(mentions(&report, "0 failed"), "{report}");
+    regress("-- fixed").expect_status(0);
+}

@@ -7,7 +7,59 @@ fn lines(text: &str) -> Vec<String> {
 }
 
 /// The test cases: a description, the crash output, and the expected cause.
-const SAMPLES: [(&str, &str, &str); 26] = [
+const SAMPLES: [(&str, &str, &str); 29] = [
+    (
+        "Node.js, a panic of Rust in WebAssembly",
+        "panicked at crates/loro-internal/src/dag.rs:351:55:
+called `Option::unwrap()` on a `None` value
+
+Stack:
+
+Error
+    at module.exports.__wbg_new_8a6f238a6ece86ea (/me/node_modules/loro-crdt/nodejs/loro_wasm.js:7230:17)
+    at wasm://wasm/00bd7cb6:wasm-function[1459]:0x195b30
+
+
+wasm://wasm/00bd7cb6:1
+
+
+RuntimeError: unreachable
+    at wasm://wasm/00bd7cb6:wasm-function[9252]:0x2cbef6
+
+Node.js v20.20.2",
+        "panicked at crates/loro-internal/src/dag.rs:351:55: called `Option::unwrap()` on a `None` value",
+    ),
+    (
+        "Node.js, a trap in WebAssembly",
+        "wasm://wasm/6e0f1a2b:1
+
+
+RuntimeError: divide by zero
+    at wasm://wasm/6e0f1a2b:wasm-function[0]:0x25
+
+Node.js v20.20.2",
+        "RuntimeError: divide by zero",
+    ),
+    (
+        "Node.js, an error after a panic in WebAssembly that was caught",
+        "panicked at src/store.rs:114:42:
+the parent is missing
+
+Stack:
+
+Error
+    at wasm://wasm/00bd7cb6:wasm-function[1459]:0x195b30
+
+/me/node.js:9
+  reply(result.value);
+               ^
+
+TypeError: Cannot read properties of undefined (reading 'value')
+    at handle (/me/node.js:9:16)
+
+Node.js v20.20.2",
+        "TypeError: Cannot read properties of undefined (reading 'value') (/me/node.js:9:16)",
+    ),
     (
         "Go, a map without a lock",
         "2026/12/24 16:47:26 Received {c3 n1}
