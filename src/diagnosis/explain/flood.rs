@@ -1,11 +1,13 @@
 //! Explains a flood: which message the nodes sent again and again.
 //!
 //! Copies of a message are indistinguishable, so the journal does not show which copy caused which. The explanation
-//! shows a cycle of nodes, each of which sent a copy after it had received one.
+//! shows a cycle of nodes, each of which sent a copy after it had received one. Without a cycle, it shows successive
+//! messages on one link.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
+use gossip_gloomers_checker::words::list;
 use gossip_gloomers_simulator::network::MessageRecord;
 
 use crate::evidence::Evidence;
@@ -23,6 +25,9 @@ const MAX_BODY: usize = 100;
 const MAX_REPLIES_PER_REQUEST: usize = 2;
 /// The number of messages shown if they form no loop.
 const EXAMPLE_COUNT: usize = 2;
+/// The number of messages that one turn of a node's loop is assumed to have at most, such as a `read` and a `cas`. A
+/// type is a part of the flood unless the most common type outnumbers it by more than this factor.
+const MAX_TURN_LENGTH: usize = 3;
 
 /// Explains the flood of a test, if there was one.
 pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
@@ -38,7 +43,7 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
         }
         None => format!("the nodes sent {}", flood.describe()),
     };
-    Some(Explanation::new(Topic::Flood, title, example_steps(evidence, &flood.messages)))
+    Some(Explanation::new(Topic::Flood, title, example_steps(evidence, &flood)))
 }
 
 /// Returns the messages from nodes to servers that may make up a flood. Replies are usually just a result of the
@@ -58,28 +63,34 @@ struct FloodMessages<'a> {
     message_type: Option<String>,
     /// The number of messages of the type, whatever their body.
     type_count: usize,
+    /// The messages of each other type that is about as common. No list is empty.
+    other_types: Vec<Vec<&'a MessageRecord>>,
 }
 
 impl<'a> FloodMessages<'a> {
     /// Finds the type that the nodes sent most often, and narrows it to one body if that has enough copies.
     fn find(evidence: &Evidence<'a>) -> Option<Self> {
-        let (message_type, messages) = most_common(&flood_candidates(evidence), MessageRecord::kind)?;
+        let candidates = flood_candidates(evidence);
+        let (message_type, messages) = most_common(&candidates, MessageRecord::kind)?;
         let type_count = messages.len();
+        let other_types = other_common_types(candidates, message_type.as_deref(), type_count);
 
         // The content of a message omits its long list, so messages with such lists may differ.
         let ((body, has_long_list), copies) = most_common(&messages, |it| (it.content(), it.array.is_some()))?;
         if has_long_list || copies.len() < MIN_COPIES {
-            return Some(Self { messages, repeated_body: None, message_type, type_count });
+            return Some(Self { messages, repeated_body: None, message_type, type_count, other_types });
         }
-        Some(Self { messages: copies, repeated_body: Some(body), message_type, type_count })
+        Some(Self { messages: copies, repeated_body: Some(body), message_type, type_count, other_types })
     }
 
     /// Returns the words that follow "the nodes sent".
     fn describe(&self) -> String {
-        let whole_type = match &self.message_type {
-            Some(name) => format!("{} messages of type `{name}`", self.type_count),
-            None => format!("{} messages without a type", self.type_count),
-        };
+        let others = self.other_types.iter().map(|it| count_of_type(it.len(), it[0].kind().as_deref()));
+        list(std::iter::once(self.describe_most_common()).chain(others))
+    }
+
+    fn describe_most_common(&self) -> String {
+        let whole_type = count_of_type(self.type_count, self.message_type.as_deref());
         let Some(body) = &self.repeated_body else { return whole_type };
 
         let copies = format!("{} {} times", excerpt(body, MAX_BODY, &[]), self.messages.len());
@@ -87,21 +98,62 @@ impl<'a> FloodMessages<'a> {
     }
 }
 
-/// Shows a loop among the messages of a flood, or else successive messages on one link. `messages` must not be empty.
-fn example_steps(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> Vec<ExplanationStep> {
+fn count_of_type(count: usize, message_type: Option<&str>) -> String {
+    match message_type {
+        Some(name) => format!("{count} messages of type `{name}`"),
+        None => format!("{count} messages without a type"),
+    }
+}
+
+/// Returns the `candidates` of each further type that is about as common as `top_type`, which has `top_count` of them.
+fn other_common_types<'a>(
+    mut candidates: Vec<&'a MessageRecord>,
+    top_type: Option<&str>,
+    top_count: usize,
+) -> Vec<Vec<&'a MessageRecord>> {
+    candidates.retain(|it| it.kind().as_deref() != top_type);
+    let mut other_types = Vec::new();
+    for _ in 1..MAX_TURN_LENGTH {
+        let Some((message_type, messages)) = most_common(&candidates, MessageRecord::kind) else { break };
+        if messages.len() < MIN_COPIES || MAX_TURN_LENGTH * messages.len() < top_count {
+            break;
+        }
+        candidates.retain(|it| it.kind() != message_type);
+        other_types.push(messages);
+    }
+    other_types
+}
+
+/// Shows a loop among the messages of a flood, or else successive messages on one link.
+fn example_steps(evidence: &Evidence<'_>, flood: &FloodMessages<'_>) -> Vec<ExplanationStep> {
+    let messages = &flood.messages;
     let times: Vec<_> = messages.iter().map(|message| evidence.us(message.sent)).collect();
     let later = &messages[first_shown(&times)..];
     // The later messages may have been held until the end of the test, so the earlier ones are searched as well.
     loop_steps(evidence, later)
         .or_else(|| loop_steps(evidence, messages))
-        .unwrap_or_else(|| first_link_steps(evidence, later))
+        .unwrap_or_else(|| first_link_steps(evidence, later, &flood.other_types))
 }
 
-/// Shows the first message and its successors on the same link, each with the error that refused it, if any.
-fn first_link_steps(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> Vec<ExplanationStep> {
-    let Some(first) = messages.first() else { return Vec::new() };
+/// Shows the first message, followed by the next message of each of the `other_types` on the same link, or else by its
+/// own successors there. Each step has the error that refused its message, if any.
+fn first_link_steps(
+    evidence: &Evidence<'_>,
+    messages: &[&MessageRecord],
+    other_types: &[Vec<&MessageRecord>],
+) -> Vec<ExplanationStep> {
+    let Some(&first) = messages.first() else { return Vec::new() };
+    let mut shown = vec![first];
+    for of_type in other_types {
+        shown.extend(of_type.iter().find(|it| it.id > first.id && is_same_link(it, first)));
+    }
+    if shown.len() == 1 {
+        shown = messages.iter().copied().filter(|it| is_same_link(it, first)).take(EXAMPLE_COUNT).collect();
+    }
+    shown.sort_by_key(|it| it.id);
+
     let mut steps = Vec::new();
-    for message in messages.iter().filter(|it| is_same_link(it, first)).take(EXAMPLE_COUNT) {
+    for message in shown {
         let refusal = match evidence.reply_to(message) {
             Some(reply) if reply.header.kind_or_empty() == "error" => {
                 format!(", and refused with {}", error_text(reply))

@@ -113,6 +113,39 @@ fn a_flood_names_a_cycle_that_starts_and_ends_with_the_messages_that_it_shows() 
 }
 
 #[test]
+fn a_loop_of_retries_is_shown_with_each_of_its_calls_and_their_lines_in_the_users_code() {
+    if !is_possible() {
+        return;
+    }
+    let add = ("0.1s", r#"invoke n0 {"type":"add","delta":1}"#);
+    let run = Run::of_plan("counter_retries.py", "-w g-counter --node-count 1 --jitter quiet", &[add]);
+    let all = run.explanations(&[]);
+    let flood = all.iter().find(|it| it["anomaly"] == "flood").unwrap_or_else(|| panic!("{}", run.printed));
+    let steps = flood["steps"].as_array().expect("steps");
+    for call in ["read", "cas"] {
+        assert!(flood["title"].as_str().is_some_and(|title| title.contains(call)), "{flood}");
+        let is_call = |step: &&Value| step["sentence"].as_str().is_some_and(|it| it.contains(&format!("`{call}`")));
+        let step = steps.iter().find(is_call).unwrap_or_else(|| panic!("{flood}"));
+        assert!(step["sentence"].as_str().is_some_and(|it| it.contains("refused with code 20")), "{step}");
+        let sites = step["sites"].to_string();
+        assert!(sites.contains("counter_retries.py") && sites.contains("await node.call"), "{step}");
+    }
+}
+
+#[test]
+fn a_message_that_was_dropped_before_the_acknowledgment_is_counted() {
+    if !is_possible() {
+        return;
+    }
+    // The node passes the value on before it replies, and the jitter puts some time between the two.
+    let steps = [("0.5s", "cut n0 | n1"), ("1s", r#"invoke n0 {"type":"broadcast","message":1}"#), ("1.2s", "heal")];
+    let run = Run::of_plan("broadcast_encoded.py", "-w broadcast --node-count 2 --jitter busy", &steps);
+    let lost = &run.explanations(&[])[0];
+    assert!(has_part(lost, &json!({"node": "n1", "count": 1, "refused": 1})), "{}", run.printed);
+    Oracle::of(&run).check(lost);
+}
+
+#[test]
 fn the_operations_in_a_counterexample_are_not_linearizable_by_themselves() {
     let options = "-w lin-kv --node-count 2 --concurrency 4n --rate 60 --time-limit 5 --latency 50";
     for program in ["kv_cache.py", "kv_race.py"].into_iter().filter(|_| is_possible()) {

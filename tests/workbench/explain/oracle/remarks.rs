@@ -303,7 +303,10 @@ impl Oracle {
     }
 
     fn were_delivered(&self, fact: &Value, context: &Context<'_>) -> bool {
-        let since = context.acknowledgments().next().map_or(0, |step| step.int("time_us"));
+        // The first step is about the add, and a node may send the value as soon as it has the request.
+        let add = self.op(&context.steps[0]);
+        let is_request = |op: &&Op| op.kind == "invoke" && op.process == add.process && op.index <= add.index;
+        let since = self.ops.iter().rfind(is_request).expect("the add was invoked").us;
         let span = since..=context.next_time("lacks");
         let later = self.between_servers().filter(|it| it["dest"] == fact["node"] && span.contains(&self.sent_us(it)));
         let later: Vec<_> = later.collect();
