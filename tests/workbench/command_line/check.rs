@@ -278,3 +278,11 @@ fn a_possible_loss_is_unknown_even_if_no_dequeue_succeeded() {
     let Outcome { status, text: output, .. } = run(&[&enqueue[..], &rest].concat(), "HISTORY -w queue");
     assert!(status == 2 && mentions(&output, "may be lost"), "{output}");
 }
+
+#[test]
+fn the_field_of_a_repeated_listing_of_commits_is_not_said_to_be_ignored() {
+    let listing =
+        |kind: &str| format!("{{:type :{kind}, :process 0, :f :assign, :value [], :after-recovery? true, :mine 1}}");
+    let Outcome { text, .. } = run(&[&listing("invoke"), &listing("ok")], "HISTORY -w kafka");
+    assert!(mentions(&text, "ignore these operation fields: :mine") && !text.contains("after-recovery"), "{text}");
+}
