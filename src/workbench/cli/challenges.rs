@@ -30,12 +30,10 @@ use super::options::{
     CheckTimeout, CommonArguments, ConfigFile, OUTPUT, OptionReader, Rejection, ReportFiles, TableArguments, change,
     resolve_real_time,
 };
-use super::output::stderr_screen;
 use super::{Output, reject, supervisor};
 use crate::exit_status::{BROKEN, INTERRUPTED, VALID};
 use crate::report::challenges::{Challenge, TableFormat};
 use crate::report::render::Destinations;
-use crate::report::screen::Screen;
 
 const AFTER_HELP: &str = "With --bin-dir, programs are matched to challenges by file name. A name can be a \
     challenge (3d), a challenge number (3), a workload (broadcast), or a combination such as maelstrom-broadcast-3d. \
@@ -123,6 +121,7 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
     let prints_text = !arguments.json && !arguments.markdown;
     if prints_text
         && !is_interrupted
+        && !plan.is_class()
         && let Some(advice) = swarm_advice(&plan, &runs, &runner)
     {
         writeln!(output.writer, "{advice}")?;
@@ -190,13 +189,11 @@ fn run_all(
     Ok(runs)
 }
 
-/// Announces that a challenge is running, until the result is dropped. On a terminal, that line then disappears.
+/// Announces that a challenge is running, until the result is dropped. If the terminal can erase that line, it then
+/// disappears.
 fn begin_activity(plan: &Plan, challenge: &Challenge, submission: &Submission) -> Activity {
     let activity = Activity::begin(format!("running challenge {}{}", challenge.name, plan.owner_clause(submission)));
-    if stderr_screen() == Screen::Redirected {
-        return activity;
-    }
-    let status_line = notes::create_bar(None, "{wide_msg}");
+    let Some(status_line) = notes::create_bar(None, "{wide_msg}") else { return activity };
     activity.shown_by(move |line| status_line.set_message(one_line(line).into_owned()))
 }
 

@@ -25,13 +25,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Creates a progress bar on stderr, which stays below all notes and is cleared when it is dropped.
-pub(super) fn create_bar(length: Option<u64>, template: &str) -> ProgressBar {
-    let style = ProgressStyle::with_template(template).expect("a valid template");
+/// Creates a progress bar on stderr, which stays below all notes and is cleared when it is dropped. Returns `None`
+/// if stderr is not a terminal, or if `TERM` is `dumb` or unset. The caller then prints lines instead.
+pub(super) fn create_bar(length: Option<u64>, template: &str) -> Option<ProgressBar> {
     let target = ProgressDrawTarget::stderr_with_hz(DRAWS_PER_SECOND);
+    if target.is_hidden() {
+        return None;
+    }
+
+    let style = ProgressStyle::with_template(template).expect("a valid template");
     let bar = ProgressBar::with_draw_target(length, target).with_style(style).with_finish(ProgressFinish::AndClear);
     *lock(&BAR) = Some(bar.downgrade());
-    bar
+    Some(bar)
 }
 
 /// Prints a note in prose, wrapped, unless notes are being [held](hold_during).

@@ -39,7 +39,7 @@ fn screen_of(stream: &(impl AsFd + IsTerminal)) -> Screen {
         Ok(size) if size.ws_col > 0 => usize::from(size.ws_col).max(MIN_WIDTH),
         Ok(_) | Err(_) => DEFAULT_WIDTH,
     };
-    Screen::Terminal { colors: std::env::var_os("NO_COLOR").is_none(), width }
+    Screen::Terminal { colors: std::env::var_os("NO_COLOR").is_none() && !console::is_dumb(), width }
 }
 
 /// Wraps a message that may have several lines, and indents all lines after the first.

@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::io::{self, BufReader, IsTerminal as _, Read};
+use std::io::{self, BufReader, Read};
 use std::sync::Once;
 use std::time::Instant;
 
@@ -304,16 +304,16 @@ fn is_node_failure(failure: &Failure) -> bool {
     matches!(failure.kinds[0].source(), KindSource::Crash | KindSource::Check(Check::Muted))
 }
 
-/// Creates the bar, if progress is wanted and stderr is a terminal that nothing else writes to during the test.
+/// Creates the bar, if progress is wanted and stderr can show a bar, and nothing else writes to it during the test.
 fn create_bar(options: &TestOptions) -> Option<ProgressBar> {
     let streams_node_logs = options.log_stderr && !options.config.virtual_time;
     let shares_stderr = options.log_net_send || options.log_net_recv || streams_node_logs || options.interactive;
-    if options.quiet || shares_stderr || !io::stderr().is_terminal() {
+    if options.quiet || shares_stderr {
         return None;
     }
 
     // The message is cut at the terminal's edge, so that the bar takes one row.
-    Some(notes::create_bar(Some(options.config.time_limit.as_secs()), "{bar:20} {pos:>3}/{len} s  {wide_msg}"))
+    notes::create_bar(Some(options.config.time_limit.as_secs()), "{bar:20} {pos:>3}/{len} s  {wide_msg}")
 }
 
 /// Prints a network message or a line of a node's output without wrapping it.

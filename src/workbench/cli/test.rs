@@ -3,7 +3,7 @@
 pub(super) mod completion;
 mod determinism;
 mod experiments;
-mod not_run;
+pub(super) mod not_run;
 mod saved_plan;
 
 use std::io::{self, Write};

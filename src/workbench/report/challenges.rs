@@ -315,10 +315,10 @@ impl Challenge {
 }
 
 impl ChallengeResult {
-    /// Formats the measurements next to the limits: `valid, missed: 41 msgs/op, 90 / 120 ms (limit: 30 msgs/op, 400 /
-    /// 600 ms)`.
-    pub fn against(&self, challenge: &Challenge) -> String {
-        table::comparison(challenge, self)
+    /// Returns the grade of a challenge that was not met, followed by its finding, or else by the measurements and the
+    /// limits: `missed: 41 msgs/op, 90 / 120 ms (limit: 30 msgs/op, 400 / 600 ms)`.
+    pub fn reason(&self, challenge: &Challenge) -> String {
+        table::reason(challenge, self)
     }
 
     /// Collects what the table shows about a run.

@@ -3,6 +3,8 @@
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use test_support::binary::shell;
 use test_support::executables;
 use test_support::patience::poll_until;
 use test_support::run::{Folder, Outcome};
@@ -104,7 +106,7 @@ fn a_slow_program_meets_a_challenge_that_has_no_limits() {
 #[test]
 fn an_invalid_challenge_names_its_finding() {
     let Some(Outcome { status, stdout: table, .. }) = first_challenge_with("body.update(echo='wrong')") else { return };
-    let (_, finding) = table.split_once("(limit: every request succeeds); ").expect(&table);
+    let (_, finding) = table.split_once("\n1 invalid: ").expect(&table);
     assert!(status == 1 && finding.contains("wrong"), "{table}");
 }
 
@@ -113,7 +115,7 @@ fn a_challenge_that_is_invalid_only_with_preemption_names_its_finding() {
     let statement = "import os, threading; threading.Thread().start(); \
                      body.update({'echo': 'wrong'} if len(os.sched_getaffinity(0)) > 1 else {})";
     let Some(Outcome { status, stdout: table, .. }) = first_challenge_with(statement) else { return };
-    let (_, finding) = table.split_once("; with --processors 2, ").expect(&table);
+    let (_, finding) = table.split_once("\n1 missed: with --processors 2, ").expect(&table);
     assert!(status == 1 && finding.contains("wrong"), "{table}");
 }
 
@@ -140,11 +142,91 @@ fn after_a_signal_the_files_have_the_finished_grades_and_the_other_runs_as_skipp
         kill_process(Pid::from_child(&gloomers), signal).expect("the command is running");
         assert_eq!(Outcome::wait_for(gloomers).status, 130);
 
-        let grade = |line: &str| serde_json::from_str::<serde_json::Value>(line).expect("JSON")["result"].take();
+        let grade = |line: &str| serde_json::from_str::<Value>(line).expect("JSON")["result"].take();
         assert_eq!(read("all.json").lines().map(grade).collect::<Vec<_>>(), ["met", "skipped", "skipped"]);
         let (junit, markdown) = (read("all.xml"), read("all.md"));
         assert!(junit.matches("<skipped").count() == 2 && junit.matches("<testcase").count() == 3, "{junit}");
         assert_eq!(markdown.matches("| ada | met | 1 of 1 |").count(), 1, "{markdown}");
         assert!(markdown.contains("| cyd | skipped | 0 of 0 |"), "{markdown}");
     }
+}
+
+/// An echo node on the tutorial's library.
+const ECHO: &str = r#"#!/usr/bin/env -S python3 -SB
+from node import Node
+node = Node()
+node.on("echo")(lambda request, body: node.reply(request, {"type": "echo_ok", "echo": body["echo"]}))
+node.run()
+"#;
+
+#[test]
+fn each_submission_with_a_problem_has_one_entry_whose_reason_is_in_every_format() {
+    let Some((folder, library)) = program("../../examples/challenges/node.py") else { return };
+    let problems = [
+        ("imports", "1.py", ECHO.replace("from node", "from absent"), "ModuleNotFoundError"),
+        ("crashes", "1.py", ECHO.replace(r#"["echo"]"#, r#"["text"]"#), "KeyError: 'text'"),
+        ("shouts", "1.py", ECHO.replace(r#"["echo"]"#, r#"["echo"].upper()"#), "was echoed as"),
+        ("misnames", "main.py", ECHO.to_owned(), "Unused files in misnames: main.py."),
+    ];
+    let submit = |student: &str, file: &str, source: &str| {
+        std::fs::create_dir(folder.join(student)).expect("create the folder");
+        executables::copy(&library, &folder.join(student).join("node.py"));
+        std::fs::write(folder.join("source"), source).expect("write the file");
+        executables::copy(&folder.join("source"), &folder.join(student).join(file));
+    };
+    submit("correct", "1.py", ECHO);
+    for (student, file, source, _) in &problems {
+        submit(student, file, source);
+    }
+
+    // Nobody has a program for challenge 2, which is not a problem in itself.
+    let class = "challenges --only 1,2 --bin-dir correct imports crashes shouts misnames --junit xml --json-file json";
+    let Outcome { stdout, .. } = folder.run(class);
+    let paragraphs: Vec<_> = stdout.split("\n\n").collect();
+    let [_table, entries @ .., advice] = &paragraphs[..] else { panic!("{stdout}") };
+    assert!(entries.len() == problems.len() && advice.starts_with("Name each program"), "{stdout}");
+    assert_eq!(stdout.matches("correct").count(), 1, "{stdout}");
+
+    let lines: Vec<Value> = folder.read("json").lines().map(|it| serde_json::from_str(it).expect("JSON")).collect();
+    let junit = folder.read("xml").replace("&#39;", "'").replace("&quot;", "\"");
+    for ((student, file, _, cause), entry) in problems.iter().zip(entries) {
+        let line = lines.iter().find(|line| line["submission"] == *student).expect("a line for each student");
+        let reason = line["reason"].as_str().expect("a reason");
+        assert!(reason.contains(cause) && entry.starts_with(student) && mentions(entry, reason), "{line}\n{entry}");
+        assert!(junit.contains(&format!("message=\"{reason}\"")), "{reason}\n{junit}");
+        if *file == "1.py" {
+            let run = line["folder"].as_str().expect("a folder");
+            assert!(folder.join(run).is_dir() && entry.ends_with(run) && junit.contains(run), "{line}\n{entry}");
+        }
+    }
+}
+
+#[test]
+fn a_reason_that_several_challenges_share_is_printed_once() {
+    let Some((folder, _)) = program("node_asyncio.py") else { return };
+    for student in ["ada", "ben"] {
+        std::fs::create_dir(folder.join(student)).expect("create the folder");
+    }
+    std::fs::write(folder.join("ada/3.py"), ECHO).expect("write the file");
+    let text = folder.run("challenges --only 3a,3b,3c --bin-dir ada ben").expect_status(255);
+    assert!(text.contains("ada, challenges 3a, 3b and 3c: ") && text.matches("chmod").count() == 1, "{text}");
+    assert!(text.contains("ben, challenges 3a, 3b and 3c: no program in ben\n"), "{text}");
+}
+
+#[test]
+fn under_nohup_a_logout_costs_no_grade_and_the_nodes_do_not_notice_nohup() {
+    let Some((folder, source)) = program("node_asyncio.py") else { return };
+    // A shell cannot trap a signal that it has inherited as ignored.
+    let node = format!("trap 'is_trapped=1' HUP; kill -HUP $$; [ $is_trapped ] && exec '{}'", source.display());
+    executables::script(&folder.join("1"), &node);
+    // The command blocks when it opens the pipe for its results, so it is still running when the signal arrives.
+    let line = "mkfifo xml; exec nohup gloomers challenges --only 1 --bin-dir . --json-file json --junit xml";
+    let gloomers = shell(&folder, line).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
+    poll_until("the first version of the grades", || folder.join("json").exists().then_some(()));
+    kill_process(Pid::from_child(&gloomers), Signal::HUP).expect("the command is running");
+
+    // Opening a pipe for both directions never blocks.
+    let _pipe = std::fs::File::options().read(true).write(true).open(folder.join("xml")).expect("open the pipe");
+    let table = Outcome::wait_for(gloomers).expect_status(0);
+    assert_eq!(row(&table, "1")[1], "met", "{table}");
 }

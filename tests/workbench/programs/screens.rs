@@ -80,6 +80,11 @@ impl Terminal {
 /// Runs a command line on a terminal, with every note and all progress shown at once. Returns the final text of the
 /// terminal, unless the system has none.
 fn screen_after(folder: &Folder, line: &str) -> Option<String> {
+    watch_screen(folder, line, |_| {})
+}
+
+/// Like [`screen_after`], and calls `on_output` with all output so far whenever there is more.
+fn watch_screen(folder: &Folder, line: &str, on_output: impl Fn(&str)) -> Option<String> {
     let ours = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY);
     let ours = ours.inspect_err(|_| skip("notes on a terminal", "pseudoterminals")).ok()?;
     fcntl_setfd(&ours, FdFlags::CLOEXEC).expect("set the flag");
@@ -96,7 +101,11 @@ fn screen_after(folder: &Folder, line: &str) -> Option<String> {
 
     // The read ends with an error once the terminal has no writer.
     let mut bytes = Vec::new();
-    File::from(ours).read_to_end(&mut bytes).ok();
+    let (mut ours, mut chunk) = (File::from(ours), [0; 4096]);
+    while let Ok(length @ 1..) = ours.read(&mut chunk) {
+        bytes.extend_from_slice(&chunk[..length]);
+        on_output(&String::from_utf8_lossy(&bytes));
+    }
     child.wait().expect("wait for the command");
     let mut terminal = Terminal::default();
     terminal.draw(&String::from_utf8_lossy(&bytes));
@@ -138,4 +147,30 @@ fn the_rows_of_a_class_stay_together_and_their_notes_follow_with_the_name_of_the
         assert!(mentions(notes, &format!("Challenge 1 of {student}: no files were saved")), "{screen}");
     }
     assert!(!screen.contains("so far"), "{screen}");
+}
+
+#[test]
+fn a_terminal_that_cannot_draw_a_bar_gets_lines_of_progress_and_no_colors() {
+    for (command, progress) in [
+        ("test -w echo --node-count 1 --time-limit 1", "running operations"),
+        ("swarm -w echo --real --seeds 1 --no-shrink --bin ./1", "0 of 1 seeds, 0 failed"),
+        ("challenges --only 1 --real --bin-dir .", "running challenge 1"),
+    ] {
+        for setting in ["TERM=dumb", "-u TERM"] {
+            // The node keeps its command waiting until the progress has appeared.
+            let folder = Folder::new();
+            let seen = folder.join("seen");
+            executables::script(&folder.join("1"), &format!("until [ -e '{}' ]; do sleep 0.1; done", seen.display()));
+            let release_node = |output: &str| {
+                if output.contains(progress) {
+                    fs::write(&seen, "").expect("write the file");
+                }
+            };
+
+            // `Terminal` refuses the escape sequence of a color.
+            let line = format!("env -u NO_COLOR {setting} gloomers {command}");
+            let Some(screen) = watch_screen(&folder, &line, release_node) else { return };
+            assert!(screen.contains(progress), "{line}\n{screen}");
+        }
+    }
 }

@@ -124,6 +124,10 @@ fn set_up_tracee(filter: &'static [sock_filter]) -> io::Result<()> {
         libc::syscall(libc::SYS_close_range, libc::STDERR_FILENO + 1, c_int::MAX, libc::CLOSE_RANGE_CLOEXEC);
         // Some containers forbid this. The tracer detects that later with `has_fixed_addresses`.
         libc::personality(libc::ADDR_NO_RANDOMIZE as c_ulong);
+        // `nohup` and a script's background jobs ignore these signals. A program would notice that, and the same seed
+        // would give another run.
+        libc::signal(libc::SIGHUP, libc::SIG_DFL);
+        libc::signal(libc::SIGQUIT, libc::SIG_DFL);
     }
     trap_cycle_counter()?;
     install_filter(filter)

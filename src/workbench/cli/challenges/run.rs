@@ -10,13 +10,14 @@ use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::{Halt, Threads};
 use gossip_gloomers_simulator::config::options::TestCommand;
-use gossip_gloomers_simulator::judge::{Judgement, judge};
+use gossip_gloomers_simulator::judge::{Failure, Judgement, judge};
 use gossip_gloomers_simulator::runner::{HostResources, Outcome, Remark, TestConfig, TestError, Unwatched, execute};
 
 use super::programs::{Program, Programs};
 use crate::cli::notes::{self, warn};
 use crate::cli::options::{Rejection, TestOptions};
 use crate::cli::test::completion::complete;
+use crate::cli::test::not_run::report_error;
 use crate::cli::{Output, phases, supervisor};
 use crate::exit_status::{BROKEN, INTERRUPTED, INVALID, VALID};
 use crate::report::challenges::{Challenge, ChallengeResult, Grade};
@@ -58,6 +59,8 @@ pub(super) struct ChallengeRun {
     /// The command that reproduces the run and its verdict.
     pub(super) replay: String,
     pub(super) result: Result<ChallengeResult, NotRun>,
+    /// The run's folder, if it has one.
+    pub(super) folder: Option<PathBuf>,
     /// The notes for stderr. They may depend on the machine, so they are in no file.
     pub(super) held_notes: Vec<String>,
     /// The output that `gloomers test` would have printed.
@@ -69,7 +72,8 @@ pub(super) struct ChallengeRun {
 /// The reason why a challenge has no result.
 #[derive(Clone)]
 pub(super) enum NotRun {
-    NoProgram,
+    /// Holds the reason, if the submission's folder suggests a mistake.
+    NoProgram(Option<String>),
     /// The command ended before the run had finished.
     Interrupted,
     Failed(String),
@@ -79,7 +83,7 @@ impl NotRun {
     /// Returns the grade to show in the table.
     const fn grade(&self) -> Grade {
         match self {
-            Self::NoProgram => Grade::NoProgram,
+            Self::NoProgram(_) => Grade::NoProgram,
             Self::Interrupted => Grade::Skipped,
             Self::Failed(_) => Grade::NotRun,
         }
@@ -91,7 +95,7 @@ impl ChallengeRun {
     pub(super) fn status(&self) -> u8 {
         match &self.result {
             Ok(result) if !self.challenge.is_met(result) => INVALID,
-            Ok(_) | Err(NotRun::NoProgram) => VALID,
+            Ok(_) | Err(NotRun::NoProgram(_)) => VALID,
             Err(NotRun::Interrupted) => INTERRUPTED,
             Err(NotRun::Failed(_)) => BROKEN,
         }
@@ -102,7 +106,7 @@ impl ChallengeRun {
     }
 
     pub(super) const fn lacks_program(&self) -> bool {
-        matches!(self.result, Err(NotRun::NoProgram))
+        matches!(self.result, Err(NotRun::NoProgram(_)))
     }
 
     pub(super) const fn is_skipped(&self) -> bool {
@@ -114,8 +118,19 @@ impl ChallengeRun {
         self.result.as_ref().map_err(NotRun::grade)
     }
 
+    /// Returns why the challenge was not met, in the words that every format uses. Returns `None` if it was met or
+    /// skipped, or if its program was simply not submitted.
+    pub(super) fn reason(&self) -> Option<String> {
+        match &self.result {
+            Ok(result) if !self.is_met() => Some(result.reason(&self.challenge)),
+            Err(NotRun::Failed(why)) => Some(why.clone()),
+            Err(NotRun::NoProgram(why)) => why.clone(),
+            Ok(_) | Err(NotRun::Interrupted) => None,
+        }
+    }
+
     /// Returns the findings that do not affect the grade.
-    fn warnings(&self) -> &[String] {
+    pub(super) fn warnings(&self) -> &[String] {
         self.result.as_ref().map_or(&[], |result| &result.warnings)
     }
 
@@ -128,18 +143,14 @@ impl ChallengeRun {
     pub(super) fn to_json(&self, submission: Option<&str>) -> String {
         let Self { challenge, replay, result, .. } = self;
         let grade = Grade::of(challenge, self.result_or_grade());
-        let reason = match result {
-            Ok(result) if !challenge.is_met(result) => Some(result.against(challenge)),
-            Err(NotRun::Failed(why)) => Some(why.clone()),
-            Ok(_) | Err(NotRun::NoProgram | NotRun::Interrupted) => None,
-        };
-        let command = if matches!(result, Err(NotRun::NoProgram)) { None } else { Some(replay) };
+        let command = if self.lacks_program() { None } else { Some(replay) };
 
         let line = serde_json::json!({
             "challenge": challenge.name,
             "submission": submission,
             "result": grade.name(),
-            "reason": reason,
+            "reason": self.reason(),
+            "folder": self.folder.as_ref().map(|folder| folder.to_string_lossy()),
             "warnings": self.warnings(),
             "measured": result.as_ref().ok().map(|result| result.metrics),
             "limits": challenge.limits,
@@ -150,14 +161,15 @@ impl ChallengeRun {
 
     /// Converts the result to a test case for `--junit`.
     pub(super) fn into_case(self) -> Case {
+        let reason = self.reason();
         let Self { challenge, replay, result, report_text, .. } = self;
         let text = format!("{replay}\n{report_text}");
-        let result = match result {
-            Ok(result) if challenge.is_met(&result) => CaseResult::Passed,
-            Ok(result) => CaseResult::Failed(FailureDetails { message: result.against(&challenge), text }),
-            Err(NotRun::NoProgram) => CaseResult::Skipped("no program".to_owned()),
-            Err(NotRun::Interrupted) => CaseResult::Skipped("interrupted".to_owned()),
-            Err(NotRun::Failed(message)) => CaseResult::Undecided(FailureDetails { message, text }),
+        let result = match (result, reason) {
+            (Ok(_), None) => CaseResult::Passed,
+            (Ok(_), Some(message)) => CaseResult::Failed(FailureDetails { message, text }),
+            (Err(NotRun::NoProgram(_)), why) => CaseResult::Skipped(why.unwrap_or_else(|| "no program".to_owned())),
+            (Err(NotRun::Interrupted), _) => CaseResult::Skipped("interrupted".to_owned()),
+            (Err(NotRun::Failed(message)), _) => CaseResult::Undecided(FailureDetails { message, text }),
         };
         Case { name: challenge.name.to_owned(), result }
     }
@@ -167,8 +179,10 @@ impl ChallengeRunner {
     /// Returns the run that stands for a challenge until it has finished, or for good if it has no program.
     pub(super) fn skipped(&self, challenge: &Challenge, programs: Option<&Programs>) -> ChallengeRun {
         let (challenge, program) = challenge_and_program(challenge, programs);
-        let lacks_program = programs.is_some() && program.is_none();
-        let reason = if lacks_program { NotRun::NoProgram } else { NotRun::Interrupted };
+        let reason = match programs {
+            Some(programs) if program.is_none() => NotRun::NoProgram(programs.describe_lack()),
+            Some(_) | None => NotRun::Interrupted,
+        };
         self.not_started(challenge, self.test_arguments(&challenge, program, 1), reason)
     }
 
@@ -222,9 +236,10 @@ impl ChallengeRunner {
         };
 
         let replay = self.replay_command(options.config.command(None));
-        let ChallengeTest { result, report_text, threads } = self.execute_test(&challenge, program, options, output)?;
+        let ChallengeTest { result, folder, report_text, threads } =
+            self.execute_test(&challenge, program, options, output)?;
         let command = shell_line(&words);
-        Ok(ChallengeRun { challenge, command, replay, result, held_notes: Vec::new(), report_text, threads })
+        Ok(ChallengeRun { challenge, command, replay, result, folder, held_notes: Vec::new(), report_text, threads })
     }
 
     /// Executes a test. Only a test whose nodes are separate processes writes a run folder and has a report.
@@ -250,6 +265,7 @@ impl ChallengeRunner {
             command: shell_line(&words),
             replay: self.replay_command(TestCommand::new(words)),
             result: Err(reason),
+            folder: None,
             held_notes: Vec::new(),
             report_text: String::new(),
             threads: Threads::Single,
@@ -344,7 +360,7 @@ fn warn_if_never_preempted(run: &ChallengeRun) {
 fn combine_runs(plain: ChallengeRun, preempted: ChallengeRun, processors: u32) -> ChallengeRun {
     let why = match &preempted.result {
         Ok(ChallengeResult { grade: Grade::Met, .. }) => return plain,
-        Err(NotRun::NoProgram | NotRun::Interrupted) => return preempted,
+        Err(NotRun::NoProgram(_) | NotRun::Interrupted) => return preempted,
         Ok(ChallengeResult { finding, shortcoming, .. }) => {
             finding.as_ref().or(shortcoming.as_ref()).expect("no limits apply, so the failure has a description")
         }
@@ -377,13 +393,14 @@ fn shell_line(words: &[String]) -> String {
 /// The fields of a [`ChallengeRun`] that running its test yields.
 struct ChallengeTest {
     result: Result<ChallengeResult, NotRun>,
+    folder: Option<PathBuf>,
     report_text: String,
     threads: Threads,
 }
 
 impl ChallengeTest {
     const fn without_report(result: Result<ChallengeResult, NotRun>) -> Self {
-        Self { result, report_text: String::new(), threads: Threads::Single }
+        Self { result, folder: None, report_text: String::new(), threads: Threads::Single }
     }
 }
 
@@ -430,8 +447,29 @@ fn run_as_test(
     match phases::run(&options, &mut store, interrupts) {
         Ok(outcome) => finish_test(challenge, &options, outcome, store, interrupts),
         Err(TestError::Halt(Halt::Interrupted)) => not_run(NotRun::Interrupted),
-        Err(failure) => not_run(NotRun::Failed(failure.to_string())),
+        Err(error) => report_failed_start(&options, &error, store),
     }
+}
+
+/// Stores and reports the `error` that kept a test from running.
+fn report_failed_start(options: &TestOptions, error: &TestError, mut store: RunFolder) -> io::Result<ChallengeTest> {
+    let mut rendered = Vec::new();
+    let root = store.root().to_owned();
+    let mut output = Output { writer: &mut rendered, screen: Screen::Redirected, store: &root };
+    report_error(options, error, &mut store, &mut output)?;
+
+    Ok(ChallengeTest {
+        result: Err(NotRun::Failed(Failure::of_error(error).description)),
+        folder: existing_folder(&store),
+        report_text: String::from_utf8_lossy(&rendered).into_owned(),
+        threads: Threads::Single,
+    })
+}
+
+/// Returns the folder of a run, unless it could not be created.
+fn existing_folder(store: &RunFolder) -> Option<PathBuf> {
+    let folder = store.folder();
+    if folder.is_dir() { Some(folder.to_owned()) } else { None }
 }
 
 /// Stores, judges and reports the `outcome` of a challenge.
@@ -470,7 +508,8 @@ fn report_test(
     report.render(&options.report, store, &mut rendered, Screen::Redirected)?;
 
     Ok(ChallengeTest {
-        result: grade_report(challenge, &report, store),
+        result: grade_report(challenge, &report),
+        folder: existing_folder(store),
         report_text: String::from_utf8_lossy(&rendered).into_owned(),
         threads: test.outcome.threads,
     })
@@ -486,13 +525,13 @@ fn warn_about_computing(test: &FinishedTest<'_>, judgement: &Judgement) {
 }
 
 /// Grades a finished test, unless it was interrupted or its nodes crashed.
-fn grade_report(challenge: &Challenge, report: &RunReport<'_>, store: &RunFolder) -> Result<ChallengeResult, NotRun> {
+fn grade_report(challenge: &Challenge, report: &RunReport<'_>) -> Result<ChallengeResult, NotRun> {
     if report.status() == INTERRUPTED {
         return Err(NotRun::Interrupted);
     }
     let Some(assessment) = report.judgement.assessment() else {
         let crashes = report.broken.as_ref().expect("a test without a verdict has a description of its crashes");
-        return Err(NotRun::Failed(format!("{crashes}; see {}", store.folder().display())));
+        return Err(NotRun::Failed(crashes.clone()));
     };
     Ok(ChallengeResult::of(challenge, assessment))
 }

@@ -1,5 +1,7 @@
 //! Formats the table of results, one whole row at a time, and the text below it.
 
+use gossip_gloomers_checker::words::{list, singular_or_plural};
+
 use super::plan::{Plan, Submission};
 use super::programs::{NAMING_HINT, Programs};
 use super::run::{ChallengeRun, NotRun};
@@ -47,28 +49,37 @@ impl<'a> ResultsTable<'a> {
         Some(class.name(&submission.name) + &cells + &class.end(met, graded))
     }
 
-    /// Returns the text below the table: the notes on the runs, the total of a single submission, and the unused files.
+    /// Returns the text below the table.
     pub(super) fn footer(&self, runs: &[ChallengeRun]) -> String {
+        if self.plan.is_class() { self.class_footer(runs) } else { self.single_footer(runs) }
+    }
+
+    /// Returns the notes on the runs of a single submission, its total, and its unused files.
+    fn single_footer(&self, runs: &[ChallengeRun]) -> String {
         let mut notes = Vec::new();
-        for (submission, row) in self.plan.by_submission(runs) {
-            for run in row {
-                if self.plan.is_class() {
-                    notes.extend(class_notes(submission, run));
-                } else {
-                    notes.extend(failure_notes(run, self.format));
-                    notes.extend(run.warning_lines());
-                }
-            }
+        for run in runs {
+            notes.extend(failure_notes(run, self.format));
+            notes.extend(run.warning_lines());
         }
 
         let mut text = self.paragraph(&notes);
-        if !self.plan.is_class() && self.format == TableFormat::Text {
+        if self.format == TableFormat::Text {
             text.extend(["\n", &total_line(runs), "\n"]);
         }
-        for submission in &self.plan.submissions {
-            if let Some(unused) = submission.programs.as_ref().and_then(Programs::describe_unused) {
-                text += &self.paragraph(&[unused, NAMING_HINT.to_owned()]);
-            }
+        if let Some(unused) = self.plan.submissions[0].programs.as_ref().and_then(Programs::describe_unused) {
+            text += &self.paragraph(&[unused, NAMING_HINT.to_owned()]);
+        }
+        text
+    }
+
+    /// Returns a paragraph for each submission that has a problem, and then the rule for names if a program is missing.
+    fn class_footer(&self, runs: &[ChallengeRun]) -> String {
+        let mut text = String::new();
+        for (submission, row) in self.plan.by_submission(runs) {
+            text += &self.paragraph(&class_entry(submission, row));
+        }
+        if runs.iter().any(|run| run.lacks_program() && run.reason().is_some()) {
+            text += &self.paragraph(&[NAMING_HINT.to_owned()]);
         }
         text
     }
@@ -97,25 +108,53 @@ impl<'a> ResultsTable<'a> {
     }
 }
 
-/// Returns the lines that say why a challenge was not met, and how to reproduce that.
+/// Returns the lines that say why a challenge was not met, and how to reproduce that or where its run is.
 fn failure_notes(run: &ChallengeRun, format: TableFormat) -> Vec<String> {
     let ChallengeRun { challenge, result, replay, .. } = run;
+    let Some(reason) = run.reason() else { return Vec::new() };
     match result {
-        Err(NotRun::Failed(why)) => vec![format!("{} did not finish: {why}", challenge.name)],
-        // The Markdown table already contains the command that reproduces the failure.
-        Ok(result) if !run.is_met() && format == TableFormat::Text => {
-            vec![format!("{} {}", challenge.name, result.against(challenge)), format!("  {replay}")]
+        Err(NotRun::Failed(_)) => {
+            let mut lines = vec![format!("{} did not finish: {reason}", challenge.name)];
+            lines.extend(folder_line(run));
+            lines
         }
-        Ok(_) | Err(NotRun::NoProgram | NotRun::Interrupted) => Vec::new(),
+        // The Markdown table already contains the command that reproduces the failure.
+        Ok(_) if format == TableFormat::Text => vec![format!("{} {reason}", challenge.name), format!("  {replay}")],
+        Ok(_) | Err(NotRun::NoProgram(_) | NotRun::Interrupted) => Vec::new(),
     }
 }
 
-/// Returns the notes on one cell of a class table: the reason why the run did not finish, or else its warnings.
-fn class_notes(submission: &Submission, run: &ChallengeRun) -> Vec<String> {
-    if let Err(NotRun::Failed(why)) = &run.result {
-        return vec![format!("{}: {} did not finish: {why}", submission.name, run.challenge.name)];
+/// Returns the lines on the problems of one submission of a class: each reason and each warning, with the folder of its
+/// run. A problem that several challenges have appears once, with the folder of the first.
+fn class_entry(submission: &Submission, row: &[ChallengeRun]) -> Vec<String> {
+    let mut problems: Vec<(String, Vec<&ChallengeRun>)> = Vec::new();
+    for run in row {
+        let warnings = run.warnings().iter().map(|warning| format!("warning: {warning}"));
+        for text in run.reason().into_iter().chain(warnings) {
+            match problems.iter_mut().find(|(known, _)| *known == text) {
+                Some((_, runs)) => runs.push(run),
+                None => problems.push((text, vec![run])),
+            }
+        }
     }
-    run.warning_lines().map(|line| format!("{}: {line}", submission.name)).collect()
+
+    let mut lines = Vec::new();
+    for (index, (text, runs)) in problems.iter().enumerate() {
+        let noun = singular_or_plural(runs.len(), "challenge", "challenges");
+        let challenges = list(runs.iter().map(|run| run.challenge.id()));
+        lines.push(format!("{}, {noun} {challenges}: {text}", submission.name));
+
+        let next_has_same_folder = problems.get(index + 1).is_some_and(|(_, next)| next[0].folder == runs[0].folder);
+        if !next_has_same_folder {
+            lines.extend(folder_line(runs[0]));
+        }
+    }
+    lines
+}
+
+/// Returns the line that names a run's folder. It is indented, so that it is never wrapped.
+fn folder_line(run: &ChallengeRun) -> Option<String> {
+    run.folder.as_ref().map(|folder| format!("    See {}", folder.display()))
 }
 
 /// Returns a line such as `3 of 19 met, 15 without a program`.

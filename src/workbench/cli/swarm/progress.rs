@@ -1,6 +1,6 @@
-//! Shows the progress of a swarm on stderr. On a terminal, it draws a progress bar. Otherwise, it prints the first
-//! failure of each kind and a periodic status line, so that a CI job that hits its time limit still leaves useful
-//! output. A slow test gets a note even with `--quiet`.
+//! Shows the progress of a swarm on stderr. It draws a progress bar if the terminal can show one. Otherwise, it prints
+//! the first failure of each kind and a periodic status line, so that a CI job that hits its time limit still leaves
+//! useful output. A slow test gets a note even with `--quiet`.
 
 #![expect(clippy::disallowed_methods, reason = "progress is shown in real time; the tests read no clock")]
 
@@ -76,8 +76,10 @@ impl SwarmProgress {
         let seeds = swarm.test_count();
         let display = if quiet {
             ProgressMode::Hidden
-        } else if io::stderr().is_terminal() && io::stdout().is_terminal() {
-            ProgressMode::Bar(create_bar(seeds))
+        } else if io::stdout().is_terminal()
+            && let Some(bar) = create_bar(seeds)
+        {
+            ProgressMode::Bar(bar)
         } else {
             ProgressMode::Lines
         };
@@ -193,7 +195,7 @@ impl SwarmProgress {
 }
 
 /// Creates the progress bar. If the number of `seeds` is unknown, only the status and the elapsed time are shown.
-fn create_bar(seeds: Option<u64>) -> ProgressBar {
+fn create_bar(seeds: Option<u64>) -> Option<ProgressBar> {
     let template = if seeds.is_some() { "{bar:30} {msg}, {eta} left" } else { "{msg}, {elapsed}" };
     notes::create_bar(seeds, template)
 }

@@ -1,6 +1,5 @@
 //! Shrinks a failed test with a progress bar, and stores the minimal test. Ctrl-C skips the remaining experiments.
 
-use std::io::{self, IsTerminal as _};
 use std::sync::Once;
 
 use gossip_gloomers_diagnosis::diagnose::{FinishedTest, ReplayPolicy, diagnose};
@@ -180,12 +179,13 @@ fn status_printer(has_bar: bool, findings: &Findings) -> impl Fn(&str) + Send + 
     }
 }
 
-/// Creates the progress bar, which is hidden unless stderr is a terminal.
+/// Creates the progress bar, which is hidden unless progress is wanted and stderr can show a bar.
 fn create_bar(options: &TestOptions) -> ProgressBar {
-    if options.quiet || !io::stderr().is_terminal() {
+    if options.quiet {
         return ProgressBar::hidden();
     }
-    let bar = notes::create_bar(Some(BAR_LENGTH), "{bar:30} {percent:>3}% searching for the cause (Ctrl-C to skip)");
+    let template = "{bar:30} {percent:>3}% searching for the cause (Ctrl-C to skip)";
+    let bar = notes::create_bar(Some(BAR_LENGTH), template).unwrap_or_else(ProgressBar::hidden);
     bar.tick();
     bar
 }

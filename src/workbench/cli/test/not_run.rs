@@ -18,7 +18,7 @@ use crate::report::no_verdict::AbortedTest;
 use crate::report::store::{ERROR, RunFolder, has_nonempty_file};
 
 /// Stores and reports the error that kept a test from running. Returns the exit status.
-pub(super) fn report_error(
+pub(in crate::cli) fn report_error(
     options: &TestOptions,
     error: &TestError,
     store: &mut RunFolder,

@@ -155,7 +155,7 @@ impl Grade {
 }
 
 /// Describes the verdict and whether the limits were met.
-pub(super) fn verdict(challenge: &Challenge, attempt: &ChallengeResult) -> &'static str {
+fn verdict(challenge: &Challenge, attempt: &ChallengeResult) -> &'static str {
     let has_limits = challenge.limits != Metrics::default();
     let grade = Grade::of(challenge, Ok(attempt));
     match grade {
@@ -168,12 +168,12 @@ pub(super) fn verdict(challenge: &Challenge, attempt: &ChallengeResult) -> &'sta
     }
 }
 
-/// Formats the verdict, the measurements, the limits and any finding on one line.
-pub(super) fn comparison(challenge: &Challenge, attempt: &ChallengeResult) -> String {
-    let line = format!("{}: {} (limit: {})", verdict(challenge, attempt), measured(attempt), limit(challenge));
+/// See [`ChallengeResult::reason`].
+pub(super) fn reason(challenge: &Challenge, attempt: &ChallengeResult) -> String {
+    let grade = Grade::of(challenge, Ok(attempt)).name();
     match &attempt.finding {
-        Some(finding) => format!("{line}; {finding}"),
-        None => line,
+        Some(finding) => format!("{grade}: {finding}"),
+        None => format!("{grade}: {} (limit: {})", measured(attempt), limit(challenge)),
     }
 }
 
@@ -274,6 +274,15 @@ mod tests {
         assert!(echoed(52).contains("| valid, missed |"), "{}", echoed(52));
         let row = line_of(table, challenge("1"), Ok(&ChallengeResult { grade: Grade::Unknown, ..attempt(0.0) }));
         assert!(row.contains("| unknown |"), "{row}");
+    }
+
+    #[test]
+    fn a_reason_starts_with_the_grade_and_has_either_the_finding_or_the_limits() {
+        let slow = attempt(41.0);
+        let expected = "missed: 41 msgs/op, 232 / 459 ms (limit: 30 msgs/op, 400 / 600 ms)";
+        assert_eq!(reason(challenge("3d"), &slow), expected);
+        let flooded = ChallengeResult { grade: Grade::Missed, finding: Some("a flood".to_owned()), ..slow };
+        assert_eq!(reason(challenge("3b"), &flooded), "missed: a flood");
     }
 
     #[test]
