@@ -3,7 +3,7 @@
 pub(super) mod completion;
 mod determinism;
 mod experiments;
-mod not_run;
+pub(super) mod not_run;
 mod saved_plan;
 
 use std::io::{self, Write};
@@ -81,7 +81,7 @@ fn run_test(
     }
 
     let mut store = phases::create_store(output, &options.config);
-    let outcome = match phases::run(options, &store, interrupts) {
+    let outcome = match phases::run(options, &mut store, interrupts) {
         Ok(outcome) => outcome,
         Err(error) => {
             let status = not_run::report_error(options, &error, &mut store, output)?;
