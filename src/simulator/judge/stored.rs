@@ -15,12 +15,13 @@ use std::path::PathBuf;
 use gossip_gloomers_checker::check::net::Counts;
 use gossip_gloomers_checker::check::queue::QueueReport;
 use gossip_gloomers_checker::check::txn::{Anomaly, TxnReport};
-use gossip_gloomers_checker::check::{CheckError, CheckerOptions, Verdict};
+use gossip_gloomers_checker::check::{AnomalyKind, CheckError, CheckerOptions, Verdict};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_checker::quote::{one_line, quote};
 
-use super::check_outcome::{RECORDED_CRASH, outcomes_to_edn, violation};
+use super::anomaly_table::{AnomalyRow, Disturbance};
+use super::check_outcome::{CheckResult, RECORDED_CRASH, outcomes_to_edn, violation};
 use super::coverage::{self, CoverageGap};
 use super::{
     Assessment, Check, CheckOutcome, Note, Results, Standard, Subject, finality, result_checks, results, stored_notes,
@@ -29,6 +30,7 @@ use crate::workload::WorkloadKind;
 
 /// The rules for judging a stored history, in addition to the checkers' [`CheckerOptions`].
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent fact")]
 pub struct StoredRules {
     /// Whether the strict checks affect the verdict.
     pub is_strict: bool,
@@ -40,6 +42,9 @@ pub struct StoredRules {
     pub has_client_programs: bool,
     /// The findings that the history's run recorded and that count again.
     pub run_findings: Vec<RunFinding>,
+    /// Whether the run did not fail although it saw the findings of the strict check. Missing writes then had an excuse
+    /// that the history does not show, such as a late reply.
+    pub has_excused_losses: bool,
 }
 
 /// A finding of a strict check that needs more than a history, as a run recorded it.
@@ -95,6 +100,9 @@ pub fn judge_stored(
     let standard = Standard::of(rules.is_strict);
     let mut checks = result_checks::check_all(&results, standard);
     enforce_requested_property(&mut checks, &results);
+    if rules.has_excused_losses && !rules.is_strict {
+        excuse_losses(&mut checks);
+    }
 
     let run_findings = rules.run_findings.iter().map(RunFinding::outcome);
     if options.is_partial {
@@ -107,6 +115,17 @@ pub fn judge_stored(
     }
 
     StoredJudgement { assessment: Assessment::new(results, checks, standard, None), notes }
+}
+
+/// Leaves the strict check undecided if it has found only that writes are missing.
+fn excuse_losses(checks: &mut [CheckOutcome]) {
+    let is_loss = |anomaly: &AnomalyKind| AnomalyRow::of(*anomaly).may_follow(Disturbance::Muting);
+    for outcome in checks {
+        let has_failed = outcome.check == Check::Gloomers && outcome.result == CheckResult::Failed;
+        if has_failed && outcome.anomalies.iter().all(is_loss) {
+            outcome.result = CheckResult::Undecided;
+        }
+    }
 }
 
 /// Keeps the final failures of an unfinished history, and the answer of the checker program that the user asked for.

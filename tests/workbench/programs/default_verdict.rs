@@ -65,6 +65,37 @@ fn a_node_that_lacks_values_fails_whichever_node_is_read_last() {
 }
 
 #[test]
+fn values_that_may_still_be_in_flight_fail_neither_a_test_nor_its_check_unless_maelstrom_does() {
+    let options = "-w broadcast --node-count 3 --time-limit 10 --latency 5000";
+    for seed in 1..=3 {
+        let Some(test) = Test::of("seen_bugs.py", seed, options, "loses") else { return };
+        let status = if test.results()["gloomers"]["maelstrom-valid"] == false { 1 } else { 2 };
+        assert_eq!(test.run.status, status, "{}", test.run.stdout);
+        test.folder.run("check store/latest").expect_status(status);
+    }
+}
+
+#[test]
+fn a_plan_has_the_excuses_of_a_plain_test() {
+    let Some((folder, node)) = program("seen_bugs.py") else { return };
+    let plan = |steps: &[(u32, &str)]| {
+        let steps: Vec<_> = steps.iter().map(|(at, step)| format!("{{ at = '{at}s', do = '{step}' }}")).collect();
+        std::fs::write(folder.join("plan.toml"), format!("step = [{}]", steps.join(", "))).expect("write the plan");
+    };
+
+    plan(&[(1, r#"invoke n0 {"type":"generate"}"#), (2, r#"invoke n1 {"type":"generate"}"#)]);
+    let options = "-w unique-ids --node-count 2 --scenario plan.toml";
+    let run = run_with(binary::command(), folder.path(), &node, 1, options, &["objects".as_ref()]);
+    assert_eq!(run.status, 2, "{}", run.stdout);
+
+    // Two of three nodes lose their state, so the cluster is right to stop.
+    let write = r#"invoke n2 {"type":"write","key":1,"value":1}"#;
+    plan(&[(1, write), (2, "kill n0 n1"), (3, "start"), (4, write)]);
+    let test = "test -w lin-kv --node-count 3 --virtual-time --seed 1 --durable=false --check-progress";
+    folder.run(&format!("{test} --scenario plan.toml")).expect_status(0);
+}
+
+#[test]
 fn the_requested_model_counts_and_no_other() {
     let options = "-w txn-rw-register --node-count 2 --concurrency 2n --time-limit 3 --rate 100 --consistency-models";
     for (model, status) in [("linearizable", 1), ("1SR", 2), ("read-uncommitted", 0)] {

@@ -155,7 +155,7 @@ fn timers_and_tokens_are_no_flood() {
 #[ignore = "slow; run by .ci/thorough"]
 fn an_expensive_flood_ends_the_main_phase_early() {
     let Some(run) = run("ring", "-w g-set --node-count 5 --rate 100 --time-limit 600 --latency 20") else { return };
-    assert!(run.status == 0 && run.reports("the main phase was ended early"), "{}", run.stdout);
+    assert!(run.status == 1 && run.reports("the main phase was ended early"), "{}", run.stdout);
     assert!(run.reports("messages kept circulating"), "{}", run.stdout);
 }
 
