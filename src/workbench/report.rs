@@ -56,6 +56,12 @@ pub struct Run<'a> {
     pub next_step: Option<&'a NextStep>,
 }
 
+/// Names what was tested. The node arguments belong to it, because the program may be just an interpreter.
+fn describe_tested(config: &TestConfig) -> String {
+    let nodes = config.describe_nodes();
+    if config.arguments.is_empty() { nodes } else { format!("{nodes} (arguments: {})", config.arguments.join(" ")) }
+}
+
 /// The one command to run after a failed test.
 #[derive(Debug, Clone)]
 pub struct NextStep {

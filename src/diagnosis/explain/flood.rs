@@ -91,7 +91,7 @@ impl<'a> FloodMessages<'a> {
 
     fn describe_most_common(&self) -> String {
         let whole_type = count_of_type(self.type_count, self.message_type.as_deref());
-        let Some(body) = &self.repeated_body else { return whole_type };
+        let (Some(body), []) = (&self.repeated_body, &self.other_types[..]) else { return whole_type };
 
         let copies = format!("{} {} times", excerpt(body, MAX_BODY, &[]), self.messages.len());
         if self.messages.len() < self.type_count { format!("{copies} (among {whole_type})") } else { copies }

@@ -197,21 +197,32 @@ fn begin_activity(plan: &Plan, challenge: &Challenge, submission: &Submission) -
     activity.shown_by(move |line| status_line.set_message(one_line(line).into_owned()))
 }
 
-/// Prints the notes that the runs have held back. Each appears once for each submission, with all its challenges.
+/// Prints the notes that the runs have held back. A note that several submissions have in the same challenges appears
+/// once.
 fn print_held_notes(plan: &Plan, runs: &[ChallengeRun]) {
+    // Each entry has a note, its challenges and its submissions.
+    let mut entries: Vec<(&String, Vec<&str>, Vec<&str>)> = Vec::new();
     for (submission, row) in plan.by_submission(runs) {
-        let mut printed = Vec::new();
+        let mut seen = Vec::new();
         for note in row.iter().flat_map(|run| &run.held_notes) {
-            if printed.contains(&note) {
+            if seen.contains(&note) {
                 continue;
             }
-            printed.push(note);
+            seen.push(note);
 
             let with_note = row.iter().filter(|run| run.held_notes.contains(note));
-            let names: Vec<_> = with_note.map(|run| run.challenge.name).collect();
-            let noun = if names.len() == 1 { "Challenge" } else { "Challenges" };
-            warn(format_args!("{noun} {}{}: {note}", list(names), plan.owner_clause(submission)));
+            let challenges: Vec<_> = with_note.map(|run| run.challenge.name).collect();
+            match entries.iter_mut().find(|entry| entry.0 == note && entry.1 == challenges) {
+                Some((_, _, owners)) => owners.push(&submission.name),
+                None => entries.push((note, challenges, vec![&submission.name])),
+            }
         }
+    }
+
+    for (note, challenges, owners) in entries {
+        let noun = if challenges.len() == 1 { "Challenge" } else { "Challenges" };
+        let owners = if plan.is_class() { format!(" of {}", list(owners)) } else { String::new() };
+        warn(format_args!("{noun} {}{owners}: {note}", list(challenges)));
     }
 }
 

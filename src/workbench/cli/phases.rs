@@ -46,9 +46,6 @@ pub(super) fn run(
 
     progress.note_slow_start(&options.config);
     save_scenario(&progress, store);
-    if let Err(error) = &outcome {
-        store.add_error_to_index(&options.config, options.report.challenge.as_deref(), error);
-    }
     outcome
 }
 

@@ -60,10 +60,14 @@ function showJourney({ title, steps: given, hints = [], sites = [], missing_site
   showTimes(steps, [...found]);
 }
 
-/** Shows a journey, and goes there. A search may match thousands of messages, so only a search keeps all filters. */
+/**
+ * Shows a journey, and goes there.
+ * A search may match thousands of messages, so it keeps the filters if any match passes them.
+ */
 function goToJourney(journey) {
   const isSearch = journey.others !== undefined;
-  if (!isSearch) releaseFiltersFor(journey.steps.flatMap(messagesOf));
+  const found = [...journey.steps.flatMap(messagesOf), ...(journey.others ?? [])];
+  if (!isSearch || !found.some((i) => diagram.passes(i))) releaseFiltersFor(found);
   showJourney(journey);
   find("diagram-section").scrollIntoView({ block: "start" });
   find("journey").querySelector("h3").focus({ preventScroll: true });

@@ -20,8 +20,8 @@ const clipped = (text, limit) => (text.length > limit ? `${text.slice(0, limit -
 function valueLines(body) {
   if (body === null || typeof body !== "object") return [];
   const names = Object.keys(body).filter((name) => !ENVELOPE.includes(name));
-  const value = (name) => JSON.stringify(body[name]).replaceAll('"', "");
-  return names.map((name) => clipped(names.length > 1 ? `${clipped(name, MAX_NAME)}: ${value(name)}` : value(name), MAX_LINE));
+  const value = (name) => visible(JSON.stringify(body[name]).replaceAll('"', ""));
+  return names.map((name) => clipped(names.length > 1 ? `${clipped(visible(name), MAX_NAME)}: ${value(name)}` : value(name), MAX_LINE));
 }
 
 /** Returns ever smaller selections of lines. Each omits the longest lines, and then ends in an ellipsis. */

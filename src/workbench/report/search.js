@@ -15,7 +15,7 @@ function parsed(text) {
   }
 }
 
-/** The fields of a body in which a number, a string or a key that `fits` stands; also in a text that is JSON itself. */
+/** Returns the fields of a body that contain a number, string or key that `fits`. Looks inside strings of JSON too. */
 function fieldsWith(body, fits) {
   const inside = (part) => {
     if (typeof part === "string") return fits(part) || (/^[[{]/.test(part) && typeof parsed(part) === "object" && inside(parsed(part)));
@@ -26,7 +26,7 @@ function fieldsWith(body, fits) {
   return Object.keys(body).filter((key) => !ENVELOPE.includes(key) && inside(body[key]));
 }
 
-/** The messages with a value that is the text, or else with one in which it is a word, each with the matching fields. */
+/** Finds the messages and fields with a value equal to the text. If there are none, it looks for the text as a word. */
 async function matches(text) {
   const { texts, lists } = await bodies();
   const listed = listsWith(lists, text);

@@ -19,7 +19,7 @@ use gossip_gloomers_diagnosis::explain;
 pub use gossip_gloomers_diagnosis::findings::MINIMAL_TEST;
 use gossip_gloomers_simulator::cluster::program::file_name;
 use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
-use gossip_gloomers_simulator::runner::{TestConfig, TestError};
+use gossip_gloomers_simulator::runner::TestConfig;
 use index::IndexRow;
 use serde::Serialize;
 use thiserror::Error;
@@ -346,9 +346,9 @@ impl RunFolder {
         }
     }
 
-    /// Adds a test that `error` has kept from running to the index of all runs.
-    pub fn add_error_to_index(&mut self, config: &TestConfig, challenge: Option<&str>, error: &TestError) {
-        self.add_to_index(&IndexRow::of_error(config, challenge, error));
+    /// Adds a test that did not start to the index of all runs. Write [`ERROR`] first, so that the row links to it.
+    pub fn add_error_to_index(&mut self, config: &TestConfig, challenge: Option<&str>) {
+        self.add_to_index(&IndexRow::of_error(config, challenge));
     }
 
     /// Stores the run's row, and then regenerates the index, which reads the rows of all runs.

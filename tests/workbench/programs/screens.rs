@@ -143,9 +143,7 @@ fn the_rows_of_a_class_stay_together_and_their_notes_follow_with_the_name_of_the
     let Some(screen) = screen_after(&folder, command) else { return };
     let table = "programs  1        met\nada       met      1 of 1\nben       met      1 of 1\n";
     let notes = screen.strip_prefix(table).unwrap_or_else(|| panic!("{screen}"));
-    for student in ["ada", "ben"] {
-        assert!(mentions(notes, &format!("Challenge 1 of {student}: no files were saved")), "{screen}");
-    }
+    assert!(mentions(notes, "Challenge 1 of ada and ben: no files were saved"), "{screen}");
     assert!(!screen.contains("so far"), "{screen}");
 }
 

@@ -83,7 +83,12 @@ fn a_crash_and_a_failed_start_are_failures_in_the_index_at_once() {
         let newest = index.lines().find(|line| line.starts_with("<tr>")).expect("a row");
         assert!(newest.starts_with("<tr><td class=\"invalid\">") && newest.contains(verdict), "{newest}");
         assert!(newest.contains(&format!("{name}</td>")), "{newest}");
+        assert!(newest.contains("/error.txt\">") || newest.contains("/report.html\">"), "{newest}");
     }
+
+    Outcome::of(store.command(SHORT).args(["--challenge", "1", "--bin", "./echo", "--", "node.py"]));
+    let index = store.folder.read("store/index.html");
+    assert!(index.contains("echo (arguments: node.py)</td><td>1, modified</td>"), "{index}");
 
     store.folder.run("challenges --only 1 --bin-dir .");
     assert_eq!(store.folder.read("store/index.html").matches("/echo</td><td>1</td>").count(), 1);

@@ -12,6 +12,7 @@ const SAMPLES: [(&str, &str, &str); 29] = [
         "Node.js, a panic of Rust in WebAssembly",
         "panicked at crates/loro-internal/src/dag.rs:351:55:
 called `Option::unwrap()` on a `None` value
+in the second line of the message
 
 Stack:
 

@@ -90,7 +90,7 @@ impl<'a> ResultsTable<'a> {
         self.header() + &rows + &self.footer(runs)
     }
 
-    /// Formats a paragraph below the table, unless `lines` is empty. Indented lines are commands and are not wrapped.
+    /// Formats a paragraph below the table, unless `lines` is empty. Indented lines, such as commands, are not wrapped.
     pub(super) fn paragraph(&self, lines: &[String]) -> String {
         let mut text = String::new();
         if !lines.is_empty() {

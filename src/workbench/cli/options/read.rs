@@ -35,7 +35,7 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let config = configure(&given, workload, challenge);
 
     let mut report = read_report_options(arguments, &given, &mut reader);
-    report.challenge = challenge.map(Challenge::id);
+    report.challenge = challenge.map(|challenge| challenge_label(challenge, arguments));
     let test_count = reader.count("test-count", arguments.test_count.as_ref(), u64::MAX);
     let experiments = reader.value("experiments", time.experiments.as_ref(), parse_experiments);
     let until = read_first_stop(time, &config, &mut reader);
@@ -74,6 +74,19 @@ fn suggest_challenge(config: &TestConfig, workload: WorkloadChoice) -> Option<Re
     let word = config.arguments.first()?;
     let id = challenge::find(word, &[]).ok()?.id();
     Some(Rejection::error(format_args!("\"{word}\" is not an option; did you mean --challenge {id}?")))
+}
+
+/// Names a challenge for the report, and says so if the user has replaced one of its options.
+fn challenge_label(challenge: &Challenge, arguments: &TestArguments) -> String {
+    let is_replaced = |name: &str| {
+        let Some(own) = challenge.value(name) else { return false };
+        arguments.table.values(name).iter().any(|given| given != own) && !PROGRAM_OPTIONS.contains(&name)
+    };
+    if options::all().any(|option| is_replaced(option.name)) {
+        format!("{}, modified", challenge.id())
+    } else {
+        challenge.id()
+    }
 }
 
 /// Describes the user's program for a swarm of the same challenge. Returns `None` for a built-in node, and for a test

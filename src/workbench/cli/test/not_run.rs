@@ -31,6 +31,7 @@ pub(in crate::cli) fn report_error(
 
     let TestOptions { config, report, .. } = options;
     store.write(ERROR, |file| writeln!(file, "{error}"));
+    store.add_error_to_index(config, report.challenge.as_deref());
     let places = find_source_places(config, error);
 
     let details = details(error, &places);

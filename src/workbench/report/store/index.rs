@@ -10,17 +10,16 @@ use std::path::Path;
 use std::str::FromStr;
 
 use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_simulator::cluster::Halt;
 use gossip_gloomers_simulator::judge::Results;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::runner::{TestConfig, TestError};
+use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 use tz::UtcDateTime;
 
 use super::{ERROR, NANOS_PER_MILLI};
-use crate::report::Run;
 use crate::report::entries::lock_if_supported;
 use crate::report::escape::Escaped;
+use crate::report::{Run, describe_tested};
 
 /// The maximum number of runs in the list; the newest are kept.
 const MAX_RUNS: usize = 500;
@@ -62,7 +61,7 @@ impl IndexRow {
         };
         Self {
             verdict: run.assessment.map_or(CRASHED, |it| it.conclusion().word).to_owned(),
-            tested: Some(run.config.describe_nodes()),
+            tested: Some(describe_tested(run.config)),
             challenge: run.challenge.map(str::to_owned),
             seed: run.config.seed,
             operations: run.results().map(counts),
@@ -70,12 +69,11 @@ impl IndexRow {
         }
     }
 
-    /// Returns the row of a test that `error` has kept from running.
-    pub(super) fn of_error(config: &TestConfig, challenge: Option<&str>, error: &TestError) -> Self {
-        let verdict = if matches!(error, TestError::Halt(Halt::Interrupted)) { NOT_FINISHED } else { NOT_STARTED };
+    /// Returns the row of a test that did not start.
+    pub(super) fn of_error(config: &TestConfig, challenge: Option<&str>) -> Self {
         Self {
-            verdict: verdict.to_owned(),
-            tested: Some(config.describe_nodes()),
+            verdict: NOT_STARTED.to_owned(),
+            tested: Some(describe_tested(config)),
             challenge: challenge.map(str::to_owned),
             seed: config.seed,
             operations: None,
