@@ -218,7 +218,8 @@ impl<'a> Testbed<'a> {
         }
     }
 
-    /// Returns whether the nemesis can act on a host. A crashed host is left alone, to be reported at the end.
+    /// Returns whether the nemesis can act on a host. A crashed host is left alone, to be reported at the end. So
+    /// is a host with a dead thread, which must not be killed or paused while it has time to exit by itself.
     pub(crate) fn is_running(&mut self, host: usize) -> bool {
         let has_dead_thread = self.router.stop_time(host).is_some();
         !self.router.is_down(host) && !has_dead_thread && self.router.cluster.status(host) == Status::Alive

@@ -12,7 +12,8 @@ use crate::words::seconds;
 /// The maximum line length in characters. It is generous because explanations are short and long lines wrap.
 const MAX_CHARS: usize = 400;
 
-/// The maximum length of a row of a stall's traffic, which is the width of a small terminal.
+/// The maximum length of a row of a stall's traffic, which is the width of a small terminal. `report.html` shows
+/// the whole row.
 const MAX_TRAFFIC_ROW_CHARS: usize = 80;
 
 /// The width of the time column.
