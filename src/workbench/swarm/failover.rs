@@ -48,7 +48,8 @@ pub struct Failover {
 }
 
 impl Failover {
-    /// Returns the whole factor by which faults and tests are lengthened.
+    /// Returns the whole factor by which faults and tests are lengthened. It is rounded down, so a failover that takes
+    /// less than twice [`TUNED_FAILOVER`] leaves the tests as they are.
     pub(super) fn scale(self) -> u32 {
         u32::try_from(self.time.as_millis() / TUNED_FAILOVER.as_millis()).unwrap_or(u32::MAX).max(1)
     }
