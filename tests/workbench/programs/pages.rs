@@ -16,7 +16,7 @@ use test_support::run::Folder;
 const ROOT: &str = env!("REPOSITORY");
 
 /// The pages to check, each with the folder of the programs that it runs and quotes.
-const PAGES: [(&str, &str); 12] = [
+const PAGES: [(&str, &str); 13] = [
     ("README.md", "."),
     ("docs/getting-started.md", "examples/first_node"),
     ("docs/challenges.md", "examples/challenges"),
@@ -24,6 +24,7 @@ const PAGES: [(&str, &str); 12] = [
     ("docs/debugging.md", "examples/challenges"),
     ("docs/scenarios.md", "examples/challenges"),
     ("docs/verdicts.md", "."),
+    ("docs/gossip.md", "."),
     ("docs/swarm.md", "examples/challenges"),
     ("docs/faults.md", "examples/challenges"),
     ("docs/regression-tests.md", "examples/challenges"),
@@ -157,9 +158,8 @@ fn assert_commands_print_what_is_shown(pages: &[(&str, &str)]) {
 
 #[test]
 fn code_blocks_are_quoted_from_example_programs() {
-    // The README is skipped because tests/repository/tidy.rs checks its only code block. The blocks of facts.md
-    // are fragments for the reader's own program, so no example has them.
-    for (name, folder) in PAGES[1..].iter().filter(|(name, _)| *name != "docs/facts.md") {
+    // The README is skipped because tests/repository/tidy.rs checks its only code block.
+    for (name, folder) in &PAGES[1..] {
         let page = fs::read_to_string(Path::new(ROOT).join(name)).expect("read the page");
         let files = [*folder, "examples"].into_iter().flat_map(|folder| files(&Path::new(ROOT).join(folder)));
         let files: Vec<_> = files.collect();
