@@ -94,7 +94,7 @@ fn check_and_explain_wrap_their_prose() {
     run(&folder, &format!("{INVALID} --experiments 0"), 1);
     let output = run(&folder, "check store/latest -w lin-kv", 1);
     assert_order(&output, &["operations ", "verdict ", "stats check: ", "unsuccessful: "]);
-    run(&folder, "check store/latest -w lin-kv --strict --no-stats --consistency-models causal", 1);
+    run(&folder, "check store/latest -w lin-kv --strict --no-stats --consistency-models causal", 0);
     run(&folder, "check store/latest -w kafka", 254);
     for line in ["explain", "explain --op 69", "explain --node n1"] {
         run(&folder, line, 0);

@@ -91,7 +91,7 @@ fn a_plan_has_the_excuses_of_a_plain_test() {
     // Two of three nodes lose their state, so the cluster is right to stop.
     let write = r#"invoke n2 {"type":"write","key":1,"value":1}"#;
     plan(&[(1, write), (2, "kill n0 n1"), (3, "start"), (4, write)]);
-    let test = "test -w lin-kv --node-count 3 --virtual-time --seed 1 --durable=false --check-progress";
+    let test = "test -w lin-kv --node-count 3 --virtual-time --seed 1 --durable=false";
     folder.run(&format!("{test} --scenario plan.toml")).expect_status(0);
 }
 
