@@ -11,7 +11,7 @@ use gossip_gloomers_runtime::wire::PADDING;
 use gossip_gloomers_simulator::cluster::simulated::{
     SimulatedCluster, StartParams, cluster_with_disks, cluster_with_factory,
 };
-use gossip_gloomers_simulator::judge::Signature;
+use gossip_gloomers_simulator::judge::{Aliases, Failure, Signature};
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::runner::NodeSource;
 use gossip_gloomers_simulator::workload::WorkloadKind;
@@ -68,7 +68,9 @@ fn assert_shrunk_reproducibly(swarm: &Swarm, found: &SwarmReport) {
         "{printed:?}"
     );
 
-    assert_eq!(failure(&minimal.config), minimal.failure, "{found}");
+    // A swarm's report has no aliases.
+    let expected = minimal.failure.clone().map(|failure| Failure { aliases: Aliases::default(), ..failure });
+    assert_eq!(failure(&minimal.config), expected, "{found}");
     let replayed = run_and_judge(&minimal.config, None, &|_, _| false, &|| false).expect("the test is never canceled");
     assert!(kind.find(&replayed.outcome, &replayed.judgement).is_some(), "{found}");
 }
