@@ -197,11 +197,17 @@ fn begin_activity(plan: &Plan, challenge: &Challenge, submission: &Submission) -
     activity.shown_by(move |line| status_line.set_message(one_line(line).into_owned()))
 }
 
+/// A note, the challenges that have it, and the submissions that have it in exactly those challenges.
+struct SharedNote<'a> {
+    note: &'a str,
+    challenges: Vec<&'a str>,
+    owners: Vec<&'a str>,
+}
+
 /// Prints the notes that the runs have held back. A note that several submissions have in the same challenges appears
 /// once.
 fn print_held_notes(plan: &Plan, runs: &[ChallengeRun]) {
-    // Each entry has a note, its challenges and its submissions.
-    let mut entries: Vec<(&String, Vec<&str>, Vec<&str>)> = Vec::new();
+    let mut entries: Vec<SharedNote<'_>> = Vec::new();
     for (submission, row) in plan.by_submission(runs) {
         let mut seen = Vec::new();
         for note in row.iter().flat_map(|run| &run.held_notes) {
@@ -212,14 +218,14 @@ fn print_held_notes(plan: &Plan, runs: &[ChallengeRun]) {
 
             let with_note = row.iter().filter(|run| run.held_notes.contains(note));
             let challenges: Vec<_> = with_note.map(|run| run.challenge.name).collect();
-            match entries.iter_mut().find(|entry| entry.0 == note && entry.1 == challenges) {
-                Some((_, _, owners)) => owners.push(&submission.name),
-                None => entries.push((note, challenges, vec![&submission.name])),
+            match entries.iter_mut().find(|entry| entry.note == note && entry.challenges == challenges) {
+                Some(entry) => entry.owners.push(&submission.name),
+                None => entries.push(SharedNote { note, challenges, owners: vec![&submission.name] }),
             }
         }
     }
 
-    for (note, challenges, owners) in entries {
+    for SharedNote { note, challenges, owners } in entries {
         let noun = if challenges.len() == 1 { "Challenge" } else { "Challenges" };
         let owners = if plan.is_class() { format!(" of {}", list(owners)) } else { String::new() };
         warn(format_args!("{noun} {}{owners}: {note}", list(challenges)));

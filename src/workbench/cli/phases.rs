@@ -28,12 +28,8 @@ pub(super) fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolde
 }
 
 /// Runs a test and shows its progress. The nodes' logs and data go into the run folder, as do any actions that
-/// the user enters at the prompt. A test that cannot run gets no report, so its row in the index is written here.
-pub(super) fn run(
-    options: &TestOptions,
-    store: &mut RunFolder,
-    interrupts: &SignalHandlers,
-) -> Result<Outcome, TestError> {
+/// the user enters at the prompt.
+pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalHandlers) -> Result<Outcome, TestError> {
     let host = host_resources(options, store, interrupts);
     shutdown::set_log_folder(store.node_logs());
     let mut progress = TestProgress::new(options).until(interrupts.catch());

@@ -81,7 +81,7 @@ fn run_test(
     }
 
     let mut store = phases::create_store(output, &options.config);
-    let outcome = match phases::run(options, &mut store, interrupts) {
+    let outcome = match phases::run(options, &store, interrupts) {
         Ok(outcome) => outcome,
         Err(error) => {
             let status = not_run::report_error(options, &error, &mut store, output)?;

@@ -443,8 +443,8 @@ fn run_as_test(
     // Refer to the run by its folder, because the `latest` link will point to the next challenge's run.
     options.report.run_path = RunPath::Folder;
 
-    let mut store = phases::create_store(output, &options.config);
-    match phases::run(&options, &mut store, interrupts) {
+    let store = phases::create_store(output, &options.config);
+    match phases::run(&options, &store, interrupts) {
         Ok(outcome) => finish_test(challenge, &options, outcome, store, interrupts),
         Err(TestError::Halt(Halt::Interrupted)) => not_run(NotRun::Interrupted),
         Err(error) => report_failed_start(&options, &error, store),
