@@ -158,7 +158,7 @@ struct Raft {
     leader: Option<Peer>,
     /// The time at which this node starts an election, unless it hears from a leader first.
     election_at: Time,
-    /// How long the fastest `append_entries` took. A slower one may have met a fault, for which clients do not wait.
+    /// How long `append_entries` takes on average.
     round_trip: Option<Duration>,
 
     /// On a leader, the number of entries that each follower is known to have.
@@ -270,11 +270,11 @@ async fn propose(node: &Context<Raft>, command: Command) -> Result {
 }
 
 /// Returns how long a client's request may take. The client waits for 1 s, or for five round trips on a slow network,
-/// and must get its error before then. A command needs up to three: to the leader, for the batch before it, and for its
-/// own batch.
+/// and should get its error before then. A command needs up to three: to the leader, for the batch before it, and for
+/// its own batch. The fourth allows for random latency.
 fn request_timeout(node: &Context<Raft>) -> Duration {
     let round_trip = node.read_state(|raft| raft.round_trip.unwrap_or_default());
-    Duration::from_millis(700).max(3 * round_trip)
+    Duration::from_millis(700).max(4 * round_trip)
 }
 
 // Elections
@@ -390,9 +390,9 @@ async fn replicate(node: &Context<Raft>, peer: Peer, term: u64, mut next: usize)
         next = end;
         let round_trip = node.now().since(sent_at);
         node.state(|raft| {
-            if raft.round_trip.is_none_or(|fastest| round_trip < fastest) {
-                raft.round_trip = Some(round_trip);
-            }
+            // Each call counts for a sixteenth, because a single one may have been lucky, or may have met a fault.
+            let average = raft.round_trip.unwrap_or(round_trip);
+            raft.round_trip = Some((average * 15 + round_trip) / 16);
             raft.matched.insert(peer, end);
             raft.commit_replicated();
         });
@@ -544,6 +544,19 @@ mod tests {
         let propose = node.request("c1", WRITE).sent().pop().expect("a forwarded command");
         let sent = node.advance(Duration::from_millis(900)).reply(&propose, Reply::WriteOk).sent();
         assert_eq!(sent[0]["body"]["type"], "write_ok");
+    }
+
+    #[test]
+    fn a_leader_waits_longer_on_a_slow_network_even_if_one_round_trip_was_fast() {
+        let mut node = leader();
+        for _ in 0..50 {
+            let heartbeat = node.advance(HEARTBEAT).sent().remove(0);
+            node.advance(Duration::from_millis(300)).reply(&heartbeat, YES);
+        }
+        let retry = node.request("c1", WRITE).advance(Duration::from_millis(900)).sent().pop().expect("a retry");
+        assert_eq!(retry["body"]["type"], "append_entries");
+        let sent = node.reply(&retry, YES).sent();
+        assert!(sent.iter().any(|message| message["body"]["type"] == "write_ok"), "{sent:?}");
     }
 
     #[test]
