@@ -15,8 +15,6 @@ const LATENCY: Duration = Duration::from_millis(100);
 /// The default period is a little shorter than this.
 const PERIOD: Duration = Duration::from_millis(400);
 const STEP: Duration = Duration::from_millis(5);
-/// No follower times out unless the latency rises by more than this.
-const MAX_RISE_WITHOUT_TIMEOUT: Duration = Duration::from_millis(80);
 
 /// Appends an operation every 20 ms on average for `duration`, and asserts that each reaches all nodes in time.
 fn assert_spread(cluster: &mut Cluster, nodes: usize, duration: Duration, within: Duration, rng: &mut Rng) {
@@ -50,12 +48,7 @@ fn operations_that_miss_their_round_do_not_wait_for_the_next() {
         assert_spread(&mut cluster, nodes, settling, 2 * at_best, &mut rng);
         let delay = Duration::from_millis(1) + rng.up_to(Duration::from_millis(150));
         (cluster.network.min_latency, cluster.network.max_latency) = (LATENCY + delay, LATENCY + delay);
-        let mut bound = at_best + 2 * delay;
-        if delay > MAX_RISE_WITHOUT_TIMEOUT {
-            // A resend can use up the second extra round. The third then waits for the doubled backoff.
-            bound += 2 * delay;
-        }
-        assert_spread(&mut cluster, nodes, PERIOD, bound, &mut rng);
+        assert_spread(&mut cluster, nodes, PERIOD, at_best + 2 * delay, &mut rng);
     });
 }
 
