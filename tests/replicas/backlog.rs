@@ -1,7 +1,7 @@
 //! Tests that the nodes do not add load when their output is read slowly.
 //!
-//! The yardstick is a naive hub, which has no timeouts. Its followers send it each operation at once, and it passes the
-//! operations on at a fixed period. A follower that has no operation to send acknowledges the rounds once per second.
+//! The yardstick is a naive hub, which has no acknowledgments and no timeouts. Its followers send it each operation at
+//! once, and it passes the operations on at a fixed period.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use crate::slow_reader::SlowReader;
 const NODES: usize = 25;
 const LATENCY: Duration = Duration::from_millis(100);
 const NAIVE_PERIOD: Duration = Duration::from_millis(200);
-const NAIVE_ACK_DELAY: Duration = Duration::from_secs(1);
+/// How long one of our followers waits for an operation of its own before it sends a mere acknowledgment.
+const ACK_DELAY: Duration = Duration::from_secs(1);
 const DURATION: Duration = Duration::from_secs(20);
 
 /// A starved Maelstrom manages about half of the 1,000 broadcasts of challenge 3d.
@@ -62,7 +63,7 @@ impl Load {
 
     fn run_naive_hub(&self) -> Outcome {
         let mut reader = self.reader.clone();
-        let mut messages = self.naive_acknowledgments();
+        let mut messages = 0;
         // When each operation happens, and when it reaches the hub, which is node 0.
         let mut waiting = Vec::new();
         for &(appended, node) in &self.operations {
@@ -89,14 +90,14 @@ impl Load {
         Outcome { messages, max_staleness }
     }
 
-    /// Counts the messages that the naive hub's followers send between their operations, only to acknowledge.
-    fn naive_acknowledgments(&self) -> usize {
+    /// Counts the messages that followers must send between their operations, only to acknowledge.
+    fn acknowledgments(&self) -> usize {
         let (start, _) = self.operations[0];
         let mut last_sent = [start; NODES];
         let mut count = 0;
         for &(appended, node) in &self.operations {
-            while node != 0 && last_sent[node] + NAIVE_ACK_DELAY < appended {
-                last_sent[node] = last_sent[node] + NAIVE_ACK_DELAY;
+            while node != 0 && last_sent[node] + ACK_DELAY < appended {
+                last_sent[node] = last_sent[node] + ACK_DELAY;
                 count += 1;
             }
             last_sent[node] = appended;
@@ -108,13 +109,27 @@ impl Load {
 #[test]
 fn a_slow_reader_causes_no_more_messages_than_a_naive_hub_sends() {
     each_seed("a_slow_reader_causes_no_more_messages_than_a_naive_hub_sends", 2, |seed| {
-        for cold in [1, 4, 20].map(Duration::from_secs) {
+        for cold in [4, 20].map(Duration::from_secs) {
             let load = Load::new(cold, &mut Rng::new(seed));
             let naive = load.run_naive_hub();
             for max_staleness in [None, Some(Duration::from_millis(600))] {
                 let ours = load.run(Settings { max_staleness }, &[]);
                 assert!(ours.messages <= naive.messages, "{ours:?}, {naive:?}, {cold:?}, {max_staleness:?}");
             }
+        }
+    });
+}
+
+/// After a brief delay, our hub runs its rounds as often as the naive one for several seconds, so the rounds that it
+/// saves do not always pay for the acknowledgments.
+#[test]
+fn a_briefly_slow_reader_adds_only_acknowledgments_to_the_messages_of_a_naive_hub() {
+    each_seed("a_briefly_slow_reader_adds_only_acknowledgments_to_the_messages_of_a_naive_hub", 2, |seed| {
+        let load = Load::new(Duration::from_secs(1), &mut Rng::new(seed));
+        let limit = load.run_naive_hub().messages + load.acknowledgments();
+        for max_staleness in [None, Some(Duration::from_millis(600))] {
+            let ours = load.run(Settings { max_staleness }, &[]);
+            assert!(ours.messages <= limit, "{ours:?}, {limit}, {max_staleness:?}");
         }
     });
 }
