@@ -120,8 +120,8 @@ fn a_slow_reader_causes_no_more_messages_than_a_naive_hub_sends() {
     });
 }
 
-/// After a brief delay, our hub runs its rounds as often as the naive one for several seconds, so the rounds that it
-/// saves do not always pay for the acknowledgments.
+/// After the reader was briefly slow, our hub runs its rounds as often as the naive one for several seconds, so the
+/// rounds that it saves do not always pay for the acknowledgments.
 #[test]
 fn a_briefly_slow_reader_adds_only_acknowledgments_to_the_messages_of_a_naive_hub() {
     each_seed("a_briefly_slow_reader_adds_only_acknowledgments_to_the_messages_of_a_naive_hub", 2, |seed| {
