@@ -28,6 +28,8 @@ struct Load {
     /// The time and the node of each operation, in order.
     operations: Vec<(Time, usize)>,
     reader: SlowReader,
+    /// How long the reader stays slow after the operations start.
+    cold: Duration,
 }
 
 #[derive(Debug)]
@@ -42,7 +44,7 @@ impl Load {
         let start = Time::from_millis(2000 + rng.below(1000));
         let mut operations: Vec<_> = (0..OPERATIONS).map(|_| (start + rng.up_to(DURATION), rng.index(NODES))).collect();
         operations.sort_unstable();
-        Self { operations, reader: SlowReader::new(NODES, start + cold, rng.clone()) }
+        Self { operations, reader: SlowReader::new(NODES, start + cold, rng.clone()), cold }
     }
 
     /// Runs our nodes. A partition separates the `minority` from the other nodes for the first ten seconds.
@@ -59,6 +61,14 @@ impl Load {
         cluster.advance(DURATION + Duration::from_secs(10));
         let max_staleness = cluster.oracle.staleness().map(|(_, staleness)| staleness).max().unwrap_or_default();
         Outcome { messages: cluster.oracle.messages, max_staleness }
+    }
+
+    /// Asserts that our nodes send at most `limit` messages, both with and without a bound on staleness.
+    fn assert_messages_at_most(&self, limit: usize) {
+        for max_staleness in [None, Some(Duration::from_millis(600))] {
+            let ours = self.run(Settings { max_staleness }, &[]);
+            assert!(ours.messages <= limit, "{ours:?}, {limit}, {max_staleness:?}, {:?}", self.cold);
+        }
     }
 
     fn run_naive_hub(&self) -> Outcome {
@@ -111,11 +121,7 @@ fn a_slow_reader_causes_no_more_messages_than_a_naive_hub_sends() {
     each_seed("a_slow_reader_causes_no_more_messages_than_a_naive_hub_sends", 2, |seed| {
         for cold in [4, 20].map(Duration::from_secs) {
             let load = Load::new(cold, &mut Rng::new(seed));
-            let naive = load.run_naive_hub();
-            for max_staleness in [None, Some(Duration::from_millis(600))] {
-                let ours = load.run(Settings { max_staleness }, &[]);
-                assert!(ours.messages <= naive.messages, "{ours:?}, {naive:?}, {cold:?}, {max_staleness:?}");
-            }
+            load.assert_messages_at_most(load.run_naive_hub().messages);
         }
     });
 }
@@ -126,11 +132,7 @@ fn a_slow_reader_causes_no_more_messages_than_a_naive_hub_sends() {
 fn a_briefly_slow_reader_adds_only_acknowledgments_to_the_messages_of_a_naive_hub() {
     each_seed("a_briefly_slow_reader_adds_only_acknowledgments_to_the_messages_of_a_naive_hub", 2, |seed| {
         let load = Load::new(Duration::from_secs(1), &mut Rng::new(seed));
-        let limit = load.run_naive_hub().messages + load.acknowledgments();
-        for max_staleness in [None, Some(Duration::from_millis(600))] {
-            let ours = load.run(Settings { max_staleness }, &[]);
-            assert!(ours.messages <= limit, "{ours:?}, {limit}, {max_staleness:?}");
-        }
+        load.assert_messages_at_most(load.run_naive_hub().messages + load.acknowledgments());
     });
 }
 
