@@ -127,12 +127,12 @@ fn a_slow_reader_causes_no_more_messages_than_a_naive_hub_sends() {
 }
 
 /// After the reader was briefly slow, our hub runs its rounds as often as the naive one for several seconds, so the
-/// rounds that it saves do not always pay for the acknowledgments.
+/// rounds that it saves do not always pay for all acknowledgments. They must pay for at least half of them.
 #[test]
 fn a_briefly_slow_reader_adds_only_acknowledgments_to_the_messages_of_a_naive_hub() {
     each_seed("a_briefly_slow_reader_adds_only_acknowledgments_to_the_messages_of_a_naive_hub", 2, |seed| {
         let load = Load::new(Duration::from_secs(1), &mut Rng::new(seed));
-        load.assert_messages_at_most(load.run_naive_hub().messages + load.acknowledgments());
+        load.assert_messages_at_most(load.run_naive_hub().messages + load.acknowledgments() / 2);
     });
 }
 
