@@ -43,9 +43,13 @@ jobs:
           persist-credentials: false
       - name: Allow user namespaces
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: 26
+          package-manager-cache: false
       - run: .ci/suite programs guide
         env:
-          MAY_LACK: esbuild etcd python3-redis redis-server root
+          MAY_LACK: etcd python3-redis redis-server root
       - run: docker build --tag gloomers --file packaging/Dockerfile .
       - name: Start the image's binary on Debian 12
         run: |

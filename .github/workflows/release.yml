@@ -36,6 +36,10 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: 26
+          package-manager-cache: false
       - name: Build
         env:
           TARGET: ${{ matrix.target }}
@@ -115,7 +119,10 @@ jobs:
         with:
           path: target/package
           merge-multiple: true
-      - run: npm install --global npm@11 # zizmor: ignore[adhoc-packages] npm 11 is the first with trusted publishing
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: 26
+          package-manager-cache: false
       - run: packaging/publish npm "$GITHUB_REF_NAME"
 
   crates:

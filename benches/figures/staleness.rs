@@ -38,7 +38,7 @@ pub(crate) fn staleness() -> Result<(String, Vec<Point>), Error> {
 
     let mut points = Vec::new();
     for max_staleness_ms in MAX_STALENESS_MS.map(Some).into_iter().chain([None]) {
-        let arguments = max_staleness_ms.map(|ms| format!(" -- --max-staleness {ms}ms")).unwrap_or_default();
+        let arguments = max_staleness_ms.map_or_default(|ms| format!(" -- --max-staleness {ms}ms"));
         let held = measure(&format!("{BASE} --delivery held{arguments}"), SEEDS)?;
         let free = measure(&format!("{BASE} --delivery free{arguments}"), SEEDS)?;
         points.push(Point {

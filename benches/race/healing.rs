@@ -78,8 +78,7 @@ impl Cluster {
             if self.next_broadcast <= self.now {
                 self.broadcast();
             }
-            while self.network.front().is_some_and(|message| message.arrival <= self.now) {
-                let message = self.network.pop_front().expect("a message has arrived");
+            while let Some(message) = self.network.pop_front_if(|message| message.arrival <= self.now) {
                 self.wake(message.receiver, Some(&message.line));
             }
             for index in 0..NODES {

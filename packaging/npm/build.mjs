@@ -58,7 +58,7 @@ if (platform) {
     bin: { gloomers: "gloomers.js" },
     files: ["gloomers.js", "man"],
     man: readdirSync(join(contents, "man")).map((page) => `man/${page}`),
-    engines: { node: ">=18" },
+    engines: { node: ">=26" },
     optionalDependencies: Object.fromEntries(Object.keys(PLATFORMS).map((name) => [`@gloomers/${name}`, version])),
   };
   cpSync(join(here, "gloomers.js"), join(contents, "gloomers.js"));

@@ -107,7 +107,7 @@ impl Findings {
 
     /// Returns what the trace beside the [first](Self::first) explanation must show.
     pub fn trace_subject(&self) -> TraceSubject {
-        self.first().map(Explanation::trace_subject).unwrap_or_default()
+        self.first().map_or_default(Explanation::trace_subject)
     }
 
     /// Returns, for each explanation, the index of the first explanation with the [same

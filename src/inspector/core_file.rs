@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileExt as _;
 
-use object::elf::{self, FileHeader64, Ident, NoteHeader64, ProgramHeader64};
+use object::elf::{self, FileFlags, FileHeader64, Ident, NoteHeader64, NoteType, ProgramFlags, ProgramHeader64};
 use object::pod::{bytes_of, bytes_of_slice};
 use object::{LittleEndian, U16, U32, U64};
 
@@ -173,7 +173,7 @@ fn push_words(bytes: &mut Vec<u8>, words: &[u64]) {
 }
 
 /// Encodes an ELF note.
-fn note(kind: u32, contents: &[u8]) -> Vec<u8> {
+fn note(kind: NoteType, contents: &[u8]) -> Vec<u8> {
     const OWNER: &[u8] = b"CORE\0";
     let size = |bytes: &[u8]| U32::new(LittleEndian, u32::try_from(bytes.len()).expect("a note has a few MiB at most"));
     let header = NoteHeader64 { n_namesz: size(OWNER), n_descsz: size(contents), n_type: U32::new(LittleEndian, kind) };
@@ -195,7 +195,7 @@ enum Segment<'a> {
 /// Returns the header of a segment that takes the bytes `in_file` of the core file.
 fn segment_header(in_file: &Range<u64>, segment: Segment<'_>) -> ProgramHeader64<LittleEndian> {
     let (kind, flags, in_memory, alignment) = match segment {
-        Segment::Notes => (elf::PT_NOTE, 0, 0..0, NOTE_ALIGNMENT as u64),
+        Segment::Notes => (elf::PT_NOTE, ProgramFlags(0), 0..0, NOTE_ALIGNMENT as u64),
         Segment::Memory(mapping) => (elf::PT_LOAD, permission_flags(mapping), mapping.addresses.clone(), PAGE),
     };
     let word = |value| U64::new(LittleEndian, value);
@@ -212,10 +212,10 @@ fn segment_header(in_file: &Range<u64>, segment: Segment<'_>) -> ProgramHeader64
 }
 
 /// Returns `Elf64_Phdr.p_flags` for a mapping.
-fn permission_flags(mapping: &Mapping) -> u32 {
-    let read = if mapping.is_readable { elf::PF_R } else { 0 };
-    let write = if mapping.is_writable { elf::PF_W } else { 0 };
-    let execute = if mapping.is_executable { elf::PF_X } else { 0 };
+fn permission_flags(mapping: &Mapping) -> ProgramFlags {
+    let read = if mapping.is_readable { elf::PF_R } else { ProgramFlags(0) };
+    let write = if mapping.is_writable { elf::PF_W } else { ProgramFlags(0) };
+    let execute = if mapping.is_executable { elf::PF_X } else { ProgramFlags(0) };
     read | write | execute
 }
 
@@ -233,19 +233,19 @@ fn file_header(segment_count: u16) -> FileHeader64<LittleEndian> {
             abi_version: 0,
             padding: Default::default(),
         },
-        e_type: half(elf::ET_CORE),
-        e_machine: half(if cfg!(target_arch = "x86_64") { elf::EM_X86_64 } else { elf::EM_AARCH64 }),
-        e_version: U32::new(LittleEndian, elf::EV_CURRENT.into()),
+        e_type: U16::new(LittleEndian, elf::ET_CORE),
+        e_machine: U16::new(LittleEndian, if cfg!(target_arch = "x86_64") { elf::EM_X86_64 } else { elf::EM_AARCH64 }),
+        e_version: U32::new(LittleEndian, elf::EV_CURRENT.0.into()),
         e_entry: U64::new(LittleEndian, 0),
         e_phoff: U64::new(LittleEndian, FILE_HEADER_SIZE as u64),
         e_shoff: U64::new(LittleEndian, 0),
-        e_flags: U32::new(LittleEndian, 0),
+        e_flags: U32::new(LittleEndian, FileFlags(0)),
         e_ehsize: size(FILE_HEADER_SIZE),
         e_phentsize: size(SEGMENT_HEADER_SIZE),
         e_phnum: half(segment_count),
         e_shentsize: half(0),
         e_shnum: half(0),
-        e_shstrndx: half(0),
+        e_shstrndx: U16::new(LittleEndian, elf::SHN_UNDEF),
     }
 }
 

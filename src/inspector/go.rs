@@ -113,7 +113,7 @@ fn field_offsets(dwarf: &gimli::Dwarf<Section>, structures: &[&str]) -> gimli::R
     while let Some(header) = headers.next()? {
         let unit = dwarf.unit(header)?;
         let mut entries = unit.entries();
-        while let Some((_, entry)) = entries.next_dfs()? {
+        while let Some(entry) = entries.next_dfs()? {
             if entry.tag() == gimli::DW_TAG_structure_type
                 && let Some(structure) = entry_name(dwarf, &unit, entry)
                 && structures.contains(&structure.as_str())
@@ -138,7 +138,7 @@ fn structure_fields(
     while let Some(child) = children.next()? {
         let entry = child.entry();
         if entry.tag() == gimli::DW_TAG_member
-            && let Some(location) = entry.attr_value(gimli::DW_AT_data_member_location)?
+            && let Some(location) = entry.attr_value(gimli::DW_AT_data_member_location)
             && let Some(offset) = location.udata_value()
             && let Some(name) = entry_name(dwarf, unit, entry)
         {
@@ -152,9 +152,9 @@ fn structure_fields(
 fn entry_name(
     dwarf: &gimli::Dwarf<Section>,
     unit: &gimli::Unit<Section>,
-    entry: &gimli::DebuggingInformationEntry<'_, '_, Section>,
+    entry: &gimli::DebuggingInformationEntry<Section>,
 ) -> Option<String> {
-    let attribute = entry.attr_value(gimli::DW_AT_name).ok()??;
+    let attribute = entry.attr_value(gimli::DW_AT_name)?;
     let name = dwarf.attr_string(unit, attribute).ok()?;
     Some(name.to_string_lossy().ok()?.into_owned())
 }

@@ -54,7 +54,6 @@ fn caller_registers(process: &Process, registers: &Registers, rules: &UnwindTabl
 }
 
 /// Returns the value that the register `number` has in the caller of the frame at `frame_address`, if it is known.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the enum is non-exhaustive")]
 fn value_in_caller(
     process: &Process,
     registers: &Registers,
@@ -64,11 +63,11 @@ fn value_in_caller(
 ) -> Option<u64> {
     match rules.register(Register(number)) {
         // A function has no rule for the registers that it does not save.
-        RegisterRule::Undefined | RegisterRule::SameValue => registers.get(number),
-        RegisterRule::Offset(offset) => {
+        None | Some(RegisterRule::Undefined | RegisterRule::SameValue) => registers.get(number),
+        Some(RegisterRule::Offset(offset)) => {
             process.read(frame_address.wrapping_add_signed(offset)).map(u64::from_ne_bytes).ok()
         }
-        RegisterRule::Register(Register(other)) => registers.get(other),
+        Some(RegisterRule::Register(Register(other))) => registers.get(other),
         _ => None,
     }
 }

@@ -53,7 +53,6 @@ use crate::wire::{ErrorCode, Line, Requests};
 ///
 /// The program takes no arguments other than `--help`. `RUST_LOG` sets the level of logging to stderr: `error`, `warn`
 /// (the default), `info`, `debug`, `trace` or `off`.
-#[must_use]
 pub fn serve<R: Requests>(handler: impl FnMut(R::Of<'_>, &mut Handle<'_>)) -> ExitCode {
     let arguments = &mut std::env::args().skip(1);
     main_with_setup::<Served<R, _>>(arguments, |options| options.hold(handler))
@@ -86,7 +85,6 @@ pub fn serve<R: Requests>(handler: impl FnMut(R::Of<'_>, &mut Handle<'_>)) -> Ex
 ///     serve_with::<Request, _>(Ids::default(), Ids::handle)
 /// }
 /// ```
-#[must_use]
 pub fn serve_with<R: Requests, S>(
     mut state: S,
     mut handler: impl FnMut(&mut S, R::Of<'_>, &mut Handle<'_>),

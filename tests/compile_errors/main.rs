@@ -7,7 +7,7 @@
 
 use std::process::Command;
 
-const COMPILER: &str = "rustc 1.95.";
+const COMPILER: &str = "rustc 1.100.";
 
 #[test]
 fn incorrect_nodes_get_helpful_compile_errors() {

@@ -138,7 +138,7 @@ fn read_digest(digest: &[Vec<i64>], sender_incarnation: u64) -> Vec<(Origin, Ran
         };
         let origin = read_origin(*node, *offset, sender_incarnation);
         held.push((origin, 1..to_u32(*first_missing)));
-        for bounds in later_ranges.chunks_exact(2) {
+        for bounds in later_ranges.as_chunks::<2>().0 {
             held.push((origin, to_u32(bounds[0])..to_u32(bounds[1])));
         }
     }

@@ -94,7 +94,7 @@ fn check<N: Node<Options: Default>>(value: &Value, write: impl Fn(&str) -> Strin
 /// Removes `in_reply_to` from a body, so that two replies can be compared.
 fn without_in_reply_to(body: &[u8]) -> Vec<u8> {
     let Some(start) = find(body, b"\"in_reply_to\":") else { return body.to_vec() };
-    let end = body[start..].iter().position(|byte| [b',', b'}'].contains(byte)).map_or(body.len(), |at| start + at);
+    let end = body[start..].iter().position(|byte| b",}".contains(byte)).map_or(body.len(), |at| start + at);
     [&body[..start], &body[end..]].concat()
 }
 

@@ -6,8 +6,6 @@ use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FlockOperation, flock};
-
 use crate::tools;
 
 /// Writes an executable file.
@@ -17,9 +15,9 @@ pub fn write(path: &Path, bytes: impl AsRef<[u8]>) {
     file.set_permissions(Permissions::from_mode(0o755)).expect("make the program executable");
     // A process that another test starts at this moment inherits the open file until it calls `exec`, and executing the
     // file would fail with ETXTBSY meanwhile. That process inherits the lock too, so wait until the lock is gone.
-    flock(&file, FlockOperation::LockExclusive).expect("lock the program");
+    file.lock().expect("lock the program");
     drop(file);
-    flock(File::open(path).expect("open the program"), FlockOperation::LockShared).expect("lock the program");
+    File::open(path).expect("open the program").lock_shared().expect("lock the program");
 }
 
 /// Writes an executable shell script.
@@ -49,7 +47,7 @@ pub fn build(tool: &str, line: &str, sources: &[PathBuf]) -> Result<PathBuf, Str
     let folder = tools::cache().join(format!("programs/{:016x}", key.finish()));
     fs::create_dir_all(&folder).expect("create a folder in the cache");
     let lock = File::create(folder.with_extension("lock")).expect("create the lock file");
-    flock(&lock, FlockOperation::LockExclusive).expect("lock the folder");
+    lock.lock().expect("lock the folder");
     let done = folder.with_extension("done");
     if !done.exists() {
         let mut shell = tools::command("/bin/sh");

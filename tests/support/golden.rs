@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
-use rustix::fs::{FlockOperation, flock};
-
 /// Starts a section, and is followed by the section's name on the same line.
 const HEADING: &str = "\n#### case ";
 
@@ -43,7 +41,7 @@ pub fn assert_section(path: &Path, case: &str, actual: &str) {
 fn write_section(path: &Path, case: &str, contents: &str) {
     // Other tests rewrite other sections at the same time. The lock lasts until `file` is dropped.
     let file = File::options().append(true).create(true).open(path).expect("the file is writable");
-    flock(&file, FlockOperation::LockExclusive).expect("lock the file");
+    file.lock().expect("lock the file");
 
     let old_text = read(path);
     let mut sections = sections(&old_text);

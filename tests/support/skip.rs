@@ -11,7 +11,7 @@ use std::io::Write as _;
 pub fn skip(subject: &str, prerequisite: &str) {
     assert!(!prerequisite.contains(' '), "the scripts in .ci list prerequisites as words");
     // The harness names the thread of a test after the test.
-    let test = std::thread::current().name().map(|name| format!("{name}: ")).unwrap_or_default();
+    let test = std::thread::current().name().map_or_default(|name| format!("{name}: "));
     // Write to stderr directly, because the test harness captures `eprintln!`. Start with a newline, because the
     // harness or another test may be in the middle of a line.
     let line = format!("\nskipped: {test}{subject}: needs {prerequisite}\n");

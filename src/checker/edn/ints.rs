@@ -78,14 +78,15 @@ impl Ints {
         let shared_blocks = &self.full()[..keep / BLOCK];
         let cut_block = self.full().get(shared_blocks.len()).unwrap_or(&self.rest);
         let tail = [&cut_block[..keep % BLOCK], more].concat();
-        let new_blocks = tail.chunks_exact(BLOCK);
-        let rest = Block::from(new_blocks.remainder());
+        let (new_blocks, rest) = tail.as_chunks::<BLOCK>();
+        let rest = Block::from(rest);
 
         let has_same_full_blocks = shared_blocks.len() == self.full().len() && tail.len() < BLOCK;
         if has_same_full_blocks {
             return Self { full: self.full.clone(), rest };
         }
-        let blocks: Vec<Block> = shared_blocks.iter().cloned().chain(new_blocks.map(Block::from)).collect();
+        let new_blocks = new_blocks.iter().map(|block| Block::from(block.as_slice()));
+        let blocks: Vec<Block> = shared_blocks.iter().cloned().chain(new_blocks).collect();
         let full = if blocks.is_empty() { None } else { Some(Arc::new(blocks)) };
         Self { full, rest }
     }

@@ -93,10 +93,7 @@ impl Log {
 
 /// Returns whether the first line of `text` is a record of one of the loggers that matter.
 pub(super) fn is_record(text: &str) -> bool {
-    let mut end = MAX_PREFIX_BYTES.min(text.len());
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
+    let end = text.floor_char_boundary(MAX_PREFIX_BYTES);
     text[..end].lines().next().and_then(text_record).is_some()
 }
 

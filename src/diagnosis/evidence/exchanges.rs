@@ -40,7 +40,7 @@ impl ClientMessages {
 
     /// Returns the journal indices of an operation's requests.
     fn requests_of(&self, operation: ClientOp<'_>) -> &[usize] {
-        self.requests.get(&operation.invocation.index).map(Vec::as_slice).unwrap_or_default()
+        self.requests.get(&operation.invocation.index).map_or_default(Vec::as_slice)
     }
 
     /// Returns the journal indices of the messages of an operation's thread, starting with its first request.

@@ -73,7 +73,7 @@ fn describe_outcome(evidence: &Evidence<'_>, completion: &Op) -> String {
     // A completion that only repeats the argument has no result.
     let has_result = evidence.operation(completion.index).is_some_and(|it| it.invocation.value != completion.value);
     let result = if has_result { format!(" with {}", quote_value(completion)) } else { String::new() };
-    let error = error_of(completion).map(|error| format!(": {error}")).unwrap_or_default();
+    let error = error_of(completion).map_or_default(|error| format!(": {error}"));
     format!("{outcome}{result}{error}")
 }
 

@@ -93,7 +93,7 @@ impl Explanation {
     /// message, such as a wait or a crash.
     fn telling_sites(&self) -> Vec<&Site> {
         let candidates = self.candidate_sites();
-        let hinted_messages = self.hints.first().map(Hint::messages).unwrap_or_default();
+        let hinted_messages = self.hints.first().map_or_default(Hint::messages);
         let is_telling = |site: &&Site| site.message().is_none_or(|id| hinted_messages.contains(&id));
         let mut sites: Vec<_> = candidates.iter().copied().filter(is_telling).collect();
 

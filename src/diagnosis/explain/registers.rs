@@ -190,7 +190,7 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
     fn title(&self) -> String {
         let Self { key, culprit_node, violation, .. } = self;
         let culprit = self.operations.iter().copied().rfind(|op| is_culprit(violation, *op));
-        let action = culprit.map(describe_op).unwrap_or_default();
+        let action = culprit.map_or_default(describe_op);
         format!("on key {key}, a client of {culprit_node} {action} at {}", seconds(violation.op.time_us()))
     }
 

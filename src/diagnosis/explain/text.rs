@@ -210,7 +210,7 @@ fn step_entries<'a>(steps: impl Iterator<Item = &'a ExplanationStep>) -> Vec<Lin
 /// Formats the heading or a row of a stall's traffic. A row is cut to one line of a small terminal, so that all rows
 /// fit on its last screen.
 fn traffic_entry(step: &ExplanationStep) -> LineWithSites<'_> {
-    let label = step.time_us.map(seconds).unwrap_or_default();
+    let label = step.time_us.map_or_default(seconds);
     let quotes_message = step.time_us.is_some();
     if !quotes_message {
         return LineWithSites { line: labeled(&label, &step.sentence), sites: &step.sites };

@@ -44,7 +44,7 @@ pub struct SelectedFindings {
 impl SelectedFindings {
     /// Formats the report for a file, which is read from its start. A terminal shows the finding last.
     pub fn lines(&self) -> Vec<ReportLine> {
-        let finding = self.finding.as_ref().map(|it| paragraph(it, MAX_LINES)).unwrap_or_default();
+        let finding = self.finding.as_ref().map_or_default(|it| paragraph(it, MAX_LINES));
         [&finding[..], &self.context, &self.timeline].concat()
     }
 }

@@ -19,13 +19,11 @@ use crate::storage::{Storage, StorageError};
 const DEFAULT_LEVEL: LevelFilter = LevelFilter::Warn;
 
 /// Runs a node on stdin and stdout with this process's command line, until stdin is closed.
-#[must_use]
 pub fn main<N: Node>() -> ExitCode {
     main_with::<N>(&mut std::env::args().skip(1))
 }
 
 /// Like [`main`], but with the given arguments.
-#[must_use]
 pub fn main_with<N: Node>(arguments: &mut dyn Iterator<Item = String>) -> ExitCode {
     main_with_setup::<N>(arguments, |_| {})
 }

@@ -139,7 +139,7 @@ pub(super) struct Inbound {
     /// This replica holds the peer's log below this position. Never decreases within one incarnation of the peer.
     pub held_end: Position,
     /// Ranges received out of order. Each starts after `held_end`.
-    early: SmallVec<[Range<Position>; MAX_EARLY]>,
+    early: SmallVec<Range<Position>, MAX_EARLY>,
     /// This replica knows that the peer's log is stable below this position.
     pub stable_end: Position,
     /// The position last acknowledged to the peer. At most `held_end`.

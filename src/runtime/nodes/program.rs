@@ -64,7 +64,6 @@ impl Program {
     }
 
     /// Runs the node on stdin and stdout with this process's command line, until stdin is closed.
-    #[must_use]
     pub fn run(&self) -> ExitCode {
         self.run_with(&mut std::env::args().skip(1))
     }

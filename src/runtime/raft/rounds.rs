@@ -32,7 +32,7 @@ use super::timers::Timer;
 use crate::time::Time;
 
 /// A list of member indices.
-type Nodes = SmallVec<[usize; 8]>;
+type Nodes = SmallVec<usize, 8>;
 
 /// Describes how a round reaches the nodes whose clients are waiting.
 #[derive(Debug)]
@@ -217,7 +217,7 @@ impl Raft {
     /// recovering for a quorum to exist.
     fn reached_by_quorum(&self, leader_value: u64, follower_value: fn(&Follower) -> u64) -> u64 {
         let followers = &self.role.leader().followers;
-        let mut values: SmallVec<[u64; 8]> = SmallVec::new();
+        let mut values: SmallVec<u64, 8> = SmallVec::new();
         values.push(leader_value);
         for node in self.others() {
             if !self.members[node].is_recovering {

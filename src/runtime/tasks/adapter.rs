@@ -60,7 +60,6 @@ pub trait AsyncNode<O = ()>: Default + 'static {
     ///
     /// # Errors
     /// An error makes the node panic, as in `start`. Handle failed calls, but retry them only within the 10 s.
-    #[must_use]
     fn init(node: &Context<Self>) -> impl Future<Output = Result> {
         node.node.has_default_init.set(true);
         std::future::ready(Ok(()))
@@ -72,7 +71,6 @@ pub trait AsyncNode<O = ()>: Default + 'static {
     /// Runs the node on stdin and stdout with this process's command line, until stdin is closed. Requests in progress
     /// then have [`EXIT_GRACE`](crate::event_loop::EXIT_GRACE) to get their replies, and the remaining tasks are
     /// dropped.
-    #[must_use]
     fn main() -> ExitCode
     where
         O: Options + 'static,

@@ -73,7 +73,7 @@ struct Member<L, T> {
 }
 
 /// An iterator over the accepted replies and their labels.
-struct Accepted<L, T>(smallvec::IntoIter<[Member<L, T>; INLINE_CALLS]>);
+struct Accepted<L, T>(smallvec::IntoIter<Member<L, T>, INLINE_CALLS>);
 
 impl<L, T> Iterator for Accepted<L, T> {
     type Item = (L, T);
@@ -91,7 +91,7 @@ struct Refusal {
 }
 
 struct Quorum<L, T> {
-    members: SmallVec<[Member<L, T>; INLINE_CALLS]>,
+    members: SmallVec<Member<L, T>, INLINE_CALLS>,
     /// `None` if there are no calls. This field comes after `members`, so that it is dropped after them.
     arrivals: Option<Lease>,
     needed: usize,
@@ -107,7 +107,7 @@ struct Quorum<L, T> {
 
 impl<L, T> Quorum<L, T> {
     fn new(needed: usize, calls: impl IntoIterator<Item = (L, Pending<Result<T, CallError>>)>) -> Self {
-        let members: SmallVec<[_; INLINE_CALLS]> =
+        let members: SmallVec<_, INLINE_CALLS> =
             calls.into_iter().map(|(label, call)| Member { label, call, is_accepted: false }).collect();
 
         // All calls belong to one node, so any of them can supply the list of arrivals.

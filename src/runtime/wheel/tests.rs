@@ -128,7 +128,7 @@ fn equal_deadlines_pop_in_arming_order_across_levels() {
 #[test]
 fn deadlines_years_away_pop_after_a_single_clock_jump() {
     let mut checked = CheckedWheel::default();
-    let year = Duration::from_secs(365 * 24 * 3600);
+    let year = Duration::from_hours(365 * 24);
     for years in [500, 3, 1, 40] {
         checked.arm(Time::ZERO + year * years);
     }

@@ -118,8 +118,8 @@ impl fmt::Display for Violation {
 impl Violation {
     /// Returns the clause with the assertion's location and the start of its details.
     pub fn in_full(&self) -> String {
-        let location = self.location.as_ref().map(|location| format!(" at {location}")).unwrap_or_default();
-        let details = self.details.as_ref().map(|details| format!(" with {}", quote(details))).unwrap_or_default();
+        let location = self.location.as_ref().map_or_default(|location| format!(" at {location}"));
+        let details = self.details.as_ref().map_or_default(|details| format!(" with {}", quote(details)));
         format!("{self}{location}{details}")
     }
 }
@@ -223,7 +223,7 @@ impl Collector {
 
     /// Consumes the next bytes from one of a host's writers.
     pub(super) fn feed(&mut self, host: usize, writer: usize, now: Time, bytes: &[u8]) {
-        let mut line = self.unfinished.remove(&(host, writer)).map(|(_, line)| line).unwrap_or_default();
+        let mut line = self.unfinished.remove(&(host, writer)).map_or_default(|(_, line)| line);
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             let text = piece.strip_suffix(b"\n").unwrap_or(piece);
             // Keep one extra byte, so that an overlong line can be detected.

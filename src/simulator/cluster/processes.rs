@@ -332,11 +332,11 @@ impl Cluster for Processes<'_> {
     }
 
     fn output_tail(&self, node: usize) -> OutputTail {
-        self.children[node].as_ref().map(Child::output_tail).unwrap_or_default()
+        self.children[node].as_ref().map_or_default(Child::output_tail)
     }
 
     fn stderr(&self, node: usize) -> Stderr {
-        self.children[node].as_ref().map(|child| child.log.capture.kept()).unwrap_or_default()
+        self.children[node].as_ref().map_or_default(|child| child.log.capture.kept())
     }
 
     fn facts(&self) -> Option<&FactChecker> {
@@ -344,7 +344,7 @@ impl Cluster for Processes<'_> {
     }
 
     fn violated_assertions(&self, zero: Time) -> Vec<super::assertions::Violation> {
-        self.assertions.as_ref().map(|files| files.violations(zero)).unwrap_or_default()
+        self.assertions.as_ref().map_or_default(|files| files.violations(zero))
     }
 
     fn take_dead(&mut self) -> Option<usize> {

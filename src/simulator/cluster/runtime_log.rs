@@ -87,7 +87,7 @@ pub(super) fn as_node<T>(node: usize, now: Time, work: impl FnOnce() -> T) -> T 
 fn on_record(level: Level, text: Arguments<'_>) {
     CAPTURE.with_borrow_mut(|capture| {
         if capture.printed.is_some_and(|printed| level <= printed) {
-            let place = capture.running().map(|it| format!("{it}: ")).unwrap_or_default();
+            let place = capture.running().map_or_default(|it| format!("{it}: "));
             print_test_output(&one_line(&format!("{level} {place}{text}")));
         }
         if level <= Level::Warn {

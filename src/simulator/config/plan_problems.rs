@@ -25,7 +25,7 @@ impl TestConfig {
             let problem = self.step_problem(step).or_else(|| self.action_problem(&step.action, &mut written));
             let Some(problem) = problem else { continue };
 
-            let line = step.line.map(|line| format!("line {line}: ")).unwrap_or_default();
+            let line = step.line.map_or_default(|line| format!("line {line}: "));
             conflicts.push(format!("--scenario: {line}\"{}\" at {} {problem}", step.text, format_duration(step.at)));
             if conflicts.len() == MAX_PROBLEMS {
                 break;

@@ -41,7 +41,7 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig) -> CheckOutcome {
     // The count of messages ends with the history, but a replicated write proves a later message.
     let has_sent_messages = outcome.counts.servers.send > 0 || spread.has_replication();
     let mut result = CheckOutcome::of(Check::Replication, &[], &[]);
-    for node in 0..config.nodes.len() {
+    for (node, name) in config.nodes.iter().enumerate() {
         let Some(example) = spread.missing_write(node, data, &outcome.extended.final_registers) else {
             continue;
         };
@@ -50,7 +50,7 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig) -> CheckOutcome {
             continue;
         }
 
-        let finding = describe_lack_of_replication(&config.nodes[node], outcome);
+        let finding = describe_lack_of_replication(name, outcome);
         if !has_sent_messages || had_time_to_replicate(&outcome.requests, node) {
             let why = format!("{finding}, although the challenge requires replication. {example}");
             return failure(NOTHING_REPLICATED, why);

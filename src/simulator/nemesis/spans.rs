@@ -294,7 +294,7 @@ impl FaultSpans {
                 host: Some(host.to_owned()),
                 amount: if is_amount { Some(outcome.clone()) } else { None },
                 is_kill: matches!(outcome.as_keyword(), Some("killed" | "exited")),
-                undone: host_detail(op, UNDONE, host).map(strings).unwrap_or_default(),
+                undone: host_detail(op, UNDONE, host).map_or_default(strings),
                 damage: damage.map(str::to_owned),
                 ..template.clone()
             };

@@ -103,7 +103,7 @@ mod tests {
             let skews = skews(vec![0, 2], 50_000, &mut rng);
             assert!(skews.iter().all(|(_, skew)| *skew != Skew::default()), "{skews:?}");
             assert!(skews.iter().all(|(_, skew)| skew.faster_ppm.abs() <= 50_000), "{skews:?}");
-            assert!(skews.iter().all(|(_, skew)| skew.ahead <= Duration::from_secs(4 * 3600)), "{skews:?}");
+            assert!(skews.iter().all(|(_, skew)| skew.ahead <= Duration::from_hours(4)), "{skews:?}");
         }
     }
 

@@ -66,7 +66,7 @@ impl MessageFault {
 }
 
 /// The faults of one message.
-pub(super) type Faults = SmallVec<[MessageFault; 2]>;
+pub(super) type Faults = SmallVec<MessageFault, 2>;
 
 /// Adds a fault to those of one message. It replaces the others unless `combines` is set.
 pub(super) fn add(faults: &mut Faults, fault: MessageFault, combines: bool) {

@@ -11,7 +11,7 @@ mod sequel;
 use std::rc::Rc;
 
 use gossip_gloomers_runtime::time::Time;
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::link::Link;
 use super::timestamps::micros;
@@ -389,7 +389,7 @@ fn ignored_record(line: &[u8], id: u64, now: Time) -> Option<MessageRecord> {
         header: Header::parse(body, None),
         array: None,
         sent: now,
-        fates: smallvec![(now, Fate::Ignored)],
+        fates: SmallVec::from([(now, Fate::Ignored)]),
         is_duplicated: false,
     })
 }
@@ -426,7 +426,7 @@ mod tests {
             header: Header::default(),
             array: None,
             sent: Time::ZERO,
-            fates: smallvec![],
+            fates: SmallVec::new(),
             is_duplicated: false,
         }
     }

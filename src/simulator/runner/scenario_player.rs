@@ -53,7 +53,7 @@ impl ScenarioPlayer {
         Self {
             operations: OperationQueue::new(config),
             steps,
-            injected: config.scenario.plan().map(|plan| plan.heals.clone()).unwrap_or_default(),
+            injected: config.scenario.plan().map_or_default(|plan| plan.heals.clone()),
             sent: Vec::new(),
             waiting: Vec::new(),
             is_unchanged: true,

@@ -137,7 +137,7 @@ impl ErrorPolicy {
 
             FailureReason::Timeout(_) => exception("Client read timeout", None, reason),
             FailureReason::Error { code, text } => {
-                let detail = text.as_str().map(|text| format!(": {text}")).unwrap_or_default();
+                let detail = text.as_str().map_or_default(|text| format!(": {text}"));
                 exception(&format!("RPC error {}{detail}", error_name(*code)), None, reason)
             }
             FailureReason::Malformed { fault, .. } => {

@@ -44,7 +44,7 @@ impl Covered {
     }
 
     fn describe(&self) -> String {
-        let location = self.location.as_ref().map(|location| format!(" at {location}")).unwrap_or_default();
+        let location = self.location.as_ref().map_or_default(|location| format!(" at {location}"));
         format!("{}{location}", self.assertion)
     }
 }

@@ -345,7 +345,7 @@ impl<'a> KindGroup<'a> {
     pub(super) fn write(&self, rows: &mut Rows) {
         let (member, shrunk) = self.example();
         let failed = member.failed;
-        let finding = self.finding().map(|it| it.lines).unwrap_or_default();
+        let finding = self.finding().map_or_default(|it| it.lines);
         rows.add(&format!("seed {}", failed.case.seed), self.headline());
         rows.add("  kind", format_args!("{}, in {}", self.title(), self.size()));
         let Some(shrunk) = shrunk else {

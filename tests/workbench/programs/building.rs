@@ -21,10 +21,9 @@ pub(super) fn program(name: &str) -> Option<(Folder, PathBuf)> {
     let needed_tools: &[&str] = match extension {
         "py" => &["python3"],
         "rb" => &["ruby"],
-        "js" => &["node"],
+        "js" | "ts" => &["node"],
         "go" => &["go"],
         "java" => &["javac"],
-        "ts" => &[ESBUILD, "node"],
         _ => &[],
     };
     if !needed_tools.iter().all(|tool| tools::has(&format!("{name} in virtual time"), tool)) {
@@ -41,8 +40,13 @@ pub(super) fn program(name: &str) -> Option<(Folder, PathBuf)> {
             build("javac", &format!("{compile} && {}", launcher(&format!("java -cp {SCRIPT_FOLDER} {class}"))), &[name])
         }
         "ts" => {
-            let compile = r#""$TOOL" --format=esm --log-level=error "$1" >node.mjs"#;
-            build(ESBUILD, &format!("{compile} && {}", launcher(&format!("node {SCRIPT_FOLDER}/node.mjs"))), &[name])
+            // The Node.js of a Linux distribution can be too old to run TypeScript.
+            if tools::probe("node --eval 'let typed: number'").is_none() {
+                skip(&format!("{name} in virtual time"), "node-with-typescript");
+                return None;
+            }
+            let copy = r#"cp "$1" node.ts"#;
+            build("node", &format!("{copy} && {}", launcher(&format!("node {SCRIPT_FOLDER}/node.ts"))), &[name])
         }
         // The only Rust program that is built this way is an example of this crate.
         "rs" => built::example("first_node"),
@@ -67,9 +71,6 @@ pub(super) fn build(tool: &str, line: &str, names: &[&str]) -> PathBuf {
     let sources: Vec<_> = names.iter().map(|name| Path::new(SOURCES).join(name)).collect();
     executables::build(tool, line, &sources).unwrap_or_else(|error| panic!("{error}"))
 }
-
-/// The TypeScript compiler, at the path where `.ci/run` installs it.
-const ESBUILD: &str = concat!(env!("REPOSITORY"), "/target/npm/node_modules/.bin/esbuild");
 
 /// Compiles the C or C++ program `name` with further options. Returns `None` and prints a skip notice if the compiler
 /// or a library is missing.

@@ -112,7 +112,7 @@ fn etcd_gives_the_same_history_in_a_hundred_runs_on_two_threads() {
     let Some(first) = history() else { return };
     std::thread::scope(|scope| {
         for _ in 0..2 {
-            scope.spawn(|| (0..50).for_each(|_| assert!(history().as_ref() == Some(&first))));
+            scope.spawn(|| (0..50).for_each(|_| assert_eq!(history().as_ref(), Some(&first))));
         }
     });
 }

@@ -3,7 +3,6 @@
 use std::fs::{self, File};
 use std::sync::LazyLock;
 
-use rustix::fs::{FlockOperation, flock};
 use serde_json::{Value as Json, json};
 use test_support::{binary, tools};
 
@@ -23,7 +22,7 @@ pub(super) fn failed_run() -> Option<&'static Store> {
     static SHARED: LazyLock<(Store, File)> = LazyLock::new(|| {
         let (cache, name) = (&tools::cache(), "failed-run");
         let lock = File::create(cache.join(name).with_extension("lock")).expect("create the lock file");
-        flock(&lock, FlockOperation::LockExclusive).expect("lock the file");
+        lock.lock().expect("lock the file");
         fs::remove_dir_all(cache.join(name)).ok();
         let folder = tempfile::Builder::new().prefix(name).rand_bytes(0).tempdir_in(cache).expect("create the folder");
         let store = Store { folder: folder.into() };

@@ -66,7 +66,7 @@ fn anomalies_are_reported_with_their_evidence() {
         ),
     ] {
         let result = results(&lines);
-        let shown = result.get(name).map(ToString::to_string).unwrap_or_default();
+        let shown = result.get(name).map_or_default(ToString::to_string);
         assert!(Verdict::of(&result) == Verdict::False && shown.starts_with(expected), "{name}: {shown}");
     }
 }

@@ -112,7 +112,7 @@ fn a_violation_reports_the_operation_and_the_register_value() {
         .expect("the history is well formed");
     assert_eq!(of_key.get("op").and_then(|op| op.get("index")?.as_int()), Some(3));
     assert_eq!(of_key.get("previous-ok").and_then(|op| op.get("index")?.as_int()), Some(1));
-    let paths = of_key.get("final-paths").map(ToString::to_string).unwrap_or_default();
+    let paths = of_key.get("final-paths").map_or_default(ToString::to_string);
     assert!(paths.contains("can't read 3 from register 4"), "{paths}");
 }
 

@@ -30,7 +30,7 @@ pub(super) struct AppendAnalysis<'a> {
     /// The transaction that appended, or may have appended, each `(key, element)`.
     writers: IdMap<(u32, u32), u32>,
     /// The transactions that read each version, identified by key and last element. `None` is the empty list.
-    readers: IdMap<(u32, Option<u32>), SmallVec<[u32; 2]>>,
+    readers: IdMap<(u32, Option<u32>), SmallVec<u32, 2>>,
 }
 
 /// Counts the appends to one key, as far as is needed to recognize a key that has exactly one.

@@ -153,7 +153,7 @@ fn a_cycle_is_reported_with_its_steps_and_an_explanation() {
     let result = appended(&lines, "strict-serializable");
     let case =
         result.get("anomalies").and_then(|all| all.get("G-single-item-realtime")?.items()?.next()).expect("found");
-    let steps = case.get("steps").map(ToString::to_string).unwrap_or_default();
+    let steps = case.get("steps").map_or_default(ToString::to_string);
     let expected = "({:type :rw, :key 1, :value :elle.list-append/init, :value' 7, :a-mop-index 0, :b-mop-index 0} \
                     {:type :realtime, :a' #jepsen.history.Op{:index 1, ";
     assert!(steps.starts_with(expected), "{steps}");

@@ -297,7 +297,7 @@ fn attempts_step(evidence: &Evidence<'_>, attempts: &[&MessageRecord], phrase: &
     let citation = cite_attempts(evidence, attempts);
     let they_were = subject_and_verb(attempts.len());
     let fate = describe_fate(evidence, first);
-    let reason = blocking_outage(evidence, first).map(|outage| format!(": {}", outage.describe())).unwrap_or_default();
+    let reason = blocking_outage(evidence, first).map_or_default(|outage| format!(": {}", outage.describe()));
     let sentence = format!("{src} sent {phrase} to {dest} {citation}. {they_were} {fate}{reason}.");
 
     let messages = attempts.iter().map(|record| record.id).collect();

@@ -136,7 +136,7 @@ fn a_value_may_contain_equals_signs_where_the_key_clearly_ends() {
 
 #[test]
 fn a_role_lasts_until_the_next_one_or_a_kill() {
-    let role = |script| run(script).role(1).map(|role| role.to_string()).unwrap_or_default();
+    let role = |script| run(script).role(1).map_or_default(|role| role.to_string());
     assert_eq!(role(&[(1, "@fact role follower"), (2, "@fact for n1 role leader")]), "leader");
     assert_eq!(role(&[(1, "@fact role leader"), (1, "restart")]), "");
     assert_eq!(role(&[(1, "kill"), (2, "@fact for n1 role leader")]), "");

@@ -70,7 +70,7 @@ impl FactReport {
 
     /// Returns a clause such as ``c0 reported `term = 3` for n1``.
     pub fn describe(&self, key: &str) -> String {
-        let about = self.about.as_ref().map(|node| format!(" for {node}")).unwrap_or_default();
+        let about = self.about.as_ref().map_or_default(|node| format!(" for {node}"));
         format!("{} reported `{} = {}`{about}", self.host, one_line(key), one_line(&self.value))
     }
 }

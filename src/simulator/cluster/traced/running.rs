@@ -36,7 +36,7 @@ impl TracedCluster {
         }
 
         self.read(node, UnreadOutputs { stdout: false, stderr: true }, &mut |_| {});
-        let tail = self.hosts[node].pipes.as_ref().map(|pipes| pipes.stderr.recent.lines()).unwrap_or_default();
+        let tail = self.hosts[node].pipes.as_ref().map_or_default(|pipes| pipes.stderr.recent.lines());
         let host = SpinningHost::new(self.names[node].clone(), &tail, self.tracer.logged_bytes(node));
         Spinning { host, description: error.to_string() }
     }

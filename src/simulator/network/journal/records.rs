@@ -58,7 +58,7 @@ pub struct MessageRecord {
     /// When the message was sent.
     pub sent: Time,
     /// The time and fate of each copy. A copy without an entry was still in flight at the end of the test.
-    pub fates: SmallVec<[(Time, Fate); 1]>,
+    pub fates: SmallVec<(Time, Fate), 1>,
     /// Whether the message was duplicated, so that there are two copies.
     pub is_duplicated: bool,
 }

@@ -123,7 +123,7 @@ impl Tracer {
         arguments: &[PathArgument],
         effect: Effect,
     ) -> io::Result<Decision> {
-        let mut paths = SmallVec::<[GivenArgument; 2]>::new();
+        let mut paths = SmallVec::<GivenArgument, 2>::new();
         for &argument in arguments {
             let Some(given) = self.given_path(thread, call, argument)? else { return Ok(Decision::Pass) };
             let is_looked_up = argument.link != Link::Target && !given.is_empty();

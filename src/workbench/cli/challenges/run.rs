@@ -412,7 +412,7 @@ fn run_without_files(
 ) -> Result<ChallengeResult, NotRun> {
     let outcome = execute(config, &HostResources::default(), &mut Unwatched)
         .map_err(|error| NotRun::Failed(error.to_string()))?;
-    let budget = check_timeout.map(time_limit).unwrap_or_default();
+    let budget = check_timeout.map_or_default(time_limit);
     match judge(&outcome, config, budget) {
         Judgement::Checked(assessment) => Ok(ChallengeResult::of(challenge, &assessment)),
         Judgement::Broken { failure, .. } => Err(NotRun::Failed(failure.description)),

@@ -102,7 +102,7 @@ pub(in crate::cli) fn change(id: &'static str, change: fn(Arg) -> Arg) -> impl F
 
 /// Replaces the default of 60s in the help of `--check-timeout`, for a command that limits the checker's steps instead.
 pub(in crate::cli) fn with_default_in_steps(argument: Arg) -> Arg {
-    let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+    let help = argument.get_help().map_or_default(ToString::to_string);
     let default = "a fixed number of steps, which gives the same verdict on every machine; 60s for --checker";
     argument.help(help.replace("60s", default))
 }

@@ -121,7 +121,7 @@ impl SwarmProgress {
         // `status` takes the same lock.
         drop(counts);
 
-        let announcement = failure.filter(|_| is_first_of_kind).map(ToString::to_string).unwrap_or_default();
+        let announcement = failure.filter(|_| is_first_of_kind).map_or_default(ToString::to_string);
         // A forced exit prints the failures so far, even while other tests are still running.
         unprinted_report().extend(announcement.bytes());
 

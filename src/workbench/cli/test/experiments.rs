@@ -169,7 +169,7 @@ fn search(
 ///
 /// Its first call also prints a preview of the first finding, which the user can read while the search goes on.
 fn status_printer(has_bar: bool, findings: &Findings) -> impl Fn(&str) + Send + use<> {
-    let preview = findings.first().map(|it| it.lines(MAX_PREVIEW_LINES)).unwrap_or_default();
+    let preview = findings.first().map_or_default(|it| it.lines(MAX_PREVIEW_LINES));
     let preview_shown = Once::new();
     move |line| {
         preview_shown.call_once(|| notes::print_lines(&wrap_lines(stderr_screen(), &preview)));

@@ -55,7 +55,7 @@ fn text_row(challenge: &Challenge, attempt: Result<&ChallengeResult, Grade>) -> 
     // The columns have no room for the spaces between the two latencies.
     let narrow = |figures: &str| figures.replace(" / ", "/");
     let grade = Grade::of(challenge, attempt).word();
-    let measurements = attempt.map(measured).unwrap_or_default();
+    let measurements = attempt.map_or_default(measured);
     aligned([challenge.name, grade, &narrow(&limit(challenge)), &narrow(&measurements)])
 }
 

@@ -65,7 +65,7 @@ impl IndexRow {
             challenge: run.challenge.map(str::to_owned),
             seed: run.config.seed,
             operations: run.results().map(counts),
-            metrics: run.results().map(Metrics::of).unwrap_or_default(),
+            metrics: run.results().map_or_default(Metrics::of),
         }
     }
 
@@ -194,7 +194,7 @@ fn write_figures(page: &mut String, row: Option<&IndexRow>) -> fmt::Result {
     };
     write!(page, "{}{}{}", Cell(ok), Cell(fail), Cell(info))?;
 
-    let Metrics { msgs_per_op, median_ms, max_ms } = row.map(|row| row.metrics).unwrap_or_default();
+    let Metrics { msgs_per_op, median_ms, max_ms } = row.map_or_default(|row| row.metrics);
     write!(page, "{}{}{}", Cell(msgs_per_op), Cell(median_ms), Cell(max_ms))?;
     write!(page, "{}", Cell(row.map(|row| row.seed)))
 }

@@ -19,7 +19,8 @@ fn read<'a>(rest: &mut &'a str) -> Option<Value> {
     if let Some(inner) = text.strip_prefix('{') {
         let parts = read_until(inner, '}', rest);
         let name = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let members: Map<_, _> = parts.chunks_exact(2).map(|pair| (name(&pair[0]), pair[1].clone())).collect();
+        let (pairs, _) = parts.as_chunks();
+        let members: Map<_, _> = pairs.iter().map(|[key, value]| (name(key), value.clone())).collect();
         return Some(Value::Object(members));
     }
     if text.starts_with('"') {

@@ -35,7 +35,7 @@ impl<'a> Operation<'a> {
     /// invocation.
     pub(super) fn field(&self, keys: &[&str]) -> Option<&'a Value> {
         let in_result = self.completion.and_then(|op| op.value.entries()).unwrap_or_default();
-        let in_completion = self.completion.map(|op| op.extra.as_slice()).unwrap_or_default();
+        let in_completion = self.completion.map_or_default(|op| op.extra.as_slice());
         let mut entries = in_result.iter().chain(in_completion).chain(&self.invocation.extra);
 
         let is_wanted = |key| history::name(key).is_some_and(|name| keys.contains(&name));
