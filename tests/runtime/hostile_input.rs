@@ -105,7 +105,7 @@ fn very_long_strings_are_echoed_intact() {
         let sent = echo.feed(line("c1", "n0", &format!(r#"{{"type":"echo","msg_id":1,"echo":"{giant}"}}"#)).as_bytes());
         let expected: String = serde_json::from_str(&format!("\"{giant}\"")).expect("the text is a valid JSON string");
         assert_eq!(sent[0].body["echo"].as_str().map(str::len), Some(expected.len()));
-        assert_eq!(sent[0].body["echo"], *expected);
+        assert!(sent[0].body["echo"] == *expected, "the echo of {filler:?} differs");
         echo.assert_responsive();
         broadcast.feed(line("c1", "n0", &format!(r#"{{"type":"{giant}","msg_id":1}}"#)).as_bytes());
         broadcast.feed(line(&giant, "n0", r#"{"type":"read","msg_id":1}"#).as_bytes());
