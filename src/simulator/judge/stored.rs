@@ -255,7 +255,7 @@ impl StoredJudgement {
             ("history", Value::str(name)),
             ("maelstrom-valid?", results.verdict().to_value()),
             ("findings", outcomes_to_edn(self.assessment.not_passed())),
-            // A test stores these under `strict-findings` instead; see `docs/verdicts.md`.
+            // A test stores these under `strict-findings` instead; see `docs/reference.md`.
             ("warnings", outcomes_to_edn(strict_findings)),
             ("remarks", Value::lines(self.notes.iter().map(ToString::to_string).collect())),
         ]);
