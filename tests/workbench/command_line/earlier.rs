@@ -14,8 +14,10 @@ use super::mentions;
 const EARLIER: &str = concat!(env!("REPOSITORY"), "/tests/earlier");
 
 /// The releases that have client programs, and whose run folders can be replayed.
-const WITH_CLIENTS: [&str; 9] =
-    ["26c0c50", "21ca1152", "e22a2617", "cd84c258", "d2386ab4", "527737a5", "e3ea2b69", "fcd8ce44", "a52af363"];
+const WITH_CLIENTS: [&str; 10] = [
+    "26c0c50", "21ca1152", "e22a2617", "cd84c258", "d2386ab4", "527737a5", "e3ea2b69", "fcd8ce44", "a52af363",
+    "48a8999b",
+];
 
 /// Runs each command line in a shell, all in one folder, and checks the exit status in front of it.
 fn assert_exit_codes(lines: &str) {
@@ -71,6 +73,7 @@ fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
         ("e3ea2b69/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
         ("fcd8ce44/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
         ("a52af363/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
+        ("48a8999b/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
     ] {
         let Outcome { status, text: results, .. } = folder.run_args(&["check", path, "-w", "broadcast", "--json"]);
         let results: Value = serde_json::from_str(&results).unwrap_or_else(|error| panic!("{error}: {results}"));
@@ -115,6 +118,9 @@ fn run_folders_from_earlier_releases_can_be_traced() {
         ("a52af363/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
         ("a52af363/run/minimal", "n1 stderr: started"),
         ("a52af363/clients", "c1 invoke: knock 1"),
+        ("48a8999b/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
+        ("48a8999b/run/minimal", "n1 stderr: started"),
+        ("48a8999b/clients", "c1 invoke: knock 1"),
     ] {
         let Outcome { status, text, .. } = folder.run_args(&["trace", path]);
         assert!(status == 0 && text.contains(row), "{path}: {text}");
@@ -136,7 +142,7 @@ fn an_earlier_run_with_client_programs_keeps_its_assertions_and_its_checkers_fin
 fn an_earlier_run_that_ended_early_is_not_checked_as_a_whole_test() {
     let folder = stored_files();
     let checker = format!("{EARLIER}/26c0c50/programs/checker.sh");
-    for release in ["d2386ab4", "527737a5", "e3ea2b69", "fcd8ce44", "a52af363"] {
+    for release in ["d2386ab4", "527737a5", "e3ea2b69", "fcd8ce44", "a52af363", "48a8999b"] {
         let run = &format!("{release}/ended_early");
         let Outcome { status, text, .. } = folder.run_args(&["check", run, "--checker", &checker]);
         assert!(status == 1 && mentions(&text, "the test ended early"), "{run}: {text}");
@@ -159,6 +165,14 @@ fn an_earlier_stall_keeps_the_summaries_of_its_messages() {
     let folder = stored_files();
     let Outcome { status, text, .. } = folder.run("explain a52af363/stalled");
     assert!(status == 0 && mentions(&text, "60 × entry_reply accepted=false have=0"), "{text}");
+}
+
+#[test]
+fn an_earlier_plain_test_still_fails_for_a_stall_that_maelstrom_misses() {
+    // The history is valid, so only the results show the stall.
+    let folder = stored_files();
+    let Outcome { status, text, .. } = folder.run("check 48a8999b/plain_stall");
+    assert!(status == 1 && mentions(&text, "no operation succeeded after 1.92 s"), "{text}");
 }
 
 #[test]
@@ -206,6 +220,44 @@ fn the_index_of_a_store_shows_the_figures_of_an_earlier_run() {
 }
 
 #[test]
+fn the_index_of_a_store_shows_the_program_and_the_challenge_of_an_earlier_failed_start() {
+    let folder = stored_files();
+    let runs = folder.path().join("store/echo");
+    fs::create_dir_all(&runs).expect("the folder is writable");
+    let run = folder.path().join("48a8999b/not_started");
+    fs::rename(run, runs.join("20260101T000000.000+0000")).expect("the folder is writable");
+    let Outcome { status, text, .. } = folder.run("test -w echo --virtual-time --time-limit 1");
+    assert_eq!(status, 0, "{text}");
+
+    let index = folder.read("store/index.html");
+    assert!(index.contains(">did not start<") && index.contains(">/bin/false</td><td>1<"), "{index}");
+}
+
+#[test]
+fn data_that_was_marked_as_upgraded_does_not_replay_under_the_old_rules() {
+    let folder = stored_files();
+    let input = concat!(
+        r#"{"src":"c1","dest":"n1","body":{"type":"init","msg_id":1,"node_id":"n1","node_ids":["n1"]}}"#,
+        "\n",
+        r#"{"src":"c1","dest":"n1","body":{"type":"txn","msg_id":2,"txn":[["r",1,null],["r",{"a":1,"b":2},null]]}}"#,
+        "\n",
+    );
+    for (workload, name, read) in [
+        // These logs have a refused append of 6 to the value 5. Under the old rules, the value would become `[6]`.
+        ("txn-list-append", "txn-list-append", r#"["r",1,5]"#),
+        ("txn-list-append", "txn-list-append-snapshot", r#"["r",1,5]"#),
+        // This log has both texts of the key, which the node would refuse without the mark between them.
+        ("txn-rw-register", "txn", r#"["r",{"a":1,"b":2},4]"#),
+    ] {
+        let directory = format!("48a8999b/upgraded/{name}");
+        let mut node = folder.command();
+        node.args(["node", workload, "--data-dir", directory.as_str()]);
+        let Outcome { status, text, .. } = Outcome::with_input(&mut node, input.as_bytes());
+        assert!(status == 0 && text.contains(read), "{name}: {text}");
+    }
+}
+
+#[test]
 fn a_scenario_of_26c0c50_injects_every_kind_of_fault() {
     let folder = stored_files();
     let line = "test -w broadcast --virtual-time --seed 3 --node-count 3 --time-limit 4 --durable --scenario";
@@ -247,6 +299,7 @@ fn shard_reports_from_earlier_releases_are_merged_with_all_their_failures() {
         ("e3ea2b69", &[1, 3, 5, 6]),
         ("fcd8ce44", &[1, 3, 5, 6]),
         ("a52af363", &[1, 3, 5, 6]),
+        ("48a8999b", &[1, 3, 4, 5, 6]),
     ] {
         let [first, second] = [1, 2].map(|shard| format!("{release}/shard-{shard}.json"));
         let Outcome { status, text, .. } = folder.run_args(&["swarm", "merge", &first, &second, "--json", "all.json"]);
@@ -307,6 +360,7 @@ fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
         ("e3ea2b69/run/cause.toml", ":broadcast"),
         ("fcd8ce44/run/cause.toml", ":broadcast"),
         ("a52af363/run/cause.toml", ":broadcast"),
+        ("48a8999b/run/cause.toml", ":broadcast"),
     ] {
         let line = "test --virtual-time --seed 1 --time-limit 4 --rate 20 --experiments 0 --scenario";
         assert_fails_with(folder.path(), line, file);
@@ -326,6 +380,7 @@ fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
         ("e3ea2b69", 2),
         ("fcd8ce44", 2),
         ("a52af363", 2),
+        ("48a8999b", 2),
     ] {
         fs::copy(folder.path().join(release).join("corpus"), folder.path().join("corpus"))
             .expect("the folder is writable");
