@@ -19,7 +19,7 @@ body:
     id: version
     attributes:
       label: "`gloomers --version`, operating system and CPU architecture"
-      placeholder: gloomers 0.2.0, Debian 12, x86-64
+      placeholder: gloomers 0.3.0, Debian 12, x86-64
     validations:
       required: true
   - type: textarea

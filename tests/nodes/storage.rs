@@ -82,7 +82,7 @@ fn data_from_every_earlier_version_can_be_read_and_appended_to() {
     let releases = stored_files();
     let versions = [
         "f0842c2", "37cb4ea", "dc6be48", "26c0c50", "21ca1152", "e22a2617", "cd84c258", "d2386ab4", "527737a5",
-        "e3ea2b69", "fcd8ce44", "a52af363",
+        "e3ea2b69", "fcd8ce44", "a52af363", "48a8999b",
     ];
     for version in versions {
         let stored = releases.path().join(version).join("data");
