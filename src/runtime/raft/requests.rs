@@ -12,6 +12,10 @@ use crate::time::{Duration, Time};
 /// this far apart never share a read number.
 const MAX_READS: u64 = 1 << 40;
 
+/// Epochs beyond this number share the read numbers of earlier ones, so that those stay below
+/// [`NUMBERS_END`](super::message::NUMBERS_END).
+const EPOCHS_WITH_OWN_BLOCKS: u64 = 1 << 20;
+
 /// Maximum number of earlier commands that are resent along with new ones, in case they were lost or reordered.
 const OVERLAP: u64 = 64;
 
@@ -353,6 +357,16 @@ impl Requests {
             self.timed_submission = None;
             self.round_trip.on_sample(now.since(timed.sent_at), now);
         }
+    }
+
+    /// Replaces the high bits of this process's incarnation with an epoch from the services, before any request has
+    /// been sent. A clock that is set back could repeat the incarnation or the read numbers of an earlier process, and
+    /// this process would then take the results of that process's requests for its own.
+    pub(super) const fn order_by(&mut self, epoch: u64) {
+        // The read numbers of a process may reach into the next block of `MAX_READS`, so each epoch gets two blocks.
+        let block = 2 * (epoch % EPOCHS_WITH_OWN_BLOCKS);
+        self.process = block * MAX_READS + self.process % MAX_READS;
+        self.last_read = self.process;
     }
 
     /// Ensures that this process's incarnation and read numbers exceed those of the earlier process `former`, even if
