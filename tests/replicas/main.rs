@@ -37,6 +37,7 @@ mod recording_node;
 mod redundancy;
 mod routes;
 mod seeds;
+mod slow_raft;
 mod slow_reader;
 mod slowest_recovery;
 mod snapshots;
