@@ -76,7 +76,9 @@ impl Replica {
         }
 
         if link.incarnation.is_none() {
-            link.incarnation = Some(incarnation);
+            // A replica that has restored or kept its log may hold operations of a higher incarnation. The node must
+            // then renew itself, or its present operations would count as late ones of a dead process.
+            link.incarnation = Some(incarnation).max(self.log.highest_incarnation(node));
             if self.stability.is_used {
                 // The earlier messages did not name this incarnation, so the peer has ignored their operations.
                 link.outbound.rewind();
