@@ -28,6 +28,7 @@ mod losses;
 mod memory;
 mod merging;
 mod network;
+mod offsets;
 mod old_incarnations;
 mod oracle;
 mod overload;
