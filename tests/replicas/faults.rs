@@ -58,6 +58,91 @@ impl Fault {
     }
 }
 
+/// Links that stay cut, while every node keeps a path to every other over links that work in both directions.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LastingCut {
+    skeleton: Skeleton,
+    /// The share of the links outside the skeleton that are cut, in percent.
+    share: u64,
+    /// The share of the cut links that still work in one direction, in percent.
+    one_way_share: u64,
+    shape_seed: u64,
+}
+
+/// The shape of the tree of links that are never cut.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Skeleton {
+    /// Node 0 reaches all others.
+    AroundFirstHub,
+    /// A random node reaches all others.
+    Star,
+    Tree,
+    /// All nodes form one line, in a random order.
+    Line,
+}
+
+impl LastingCut {
+    pub(crate) fn draw(rng: &mut Rng) -> Self {
+        Self {
+            skeleton: rng.one_of(&[Skeleton::Star, Skeleton::Tree, Skeleton::Tree, Skeleton::Line]),
+            share: rng.one_of(&[10, 50, 90, 100]),
+            one_way_share: rng.one_of(&[0, 0, 50]),
+            shape_seed: rng.below(u64::MAX),
+        }
+    }
+
+    /// Returns a cut like this one that spares the links of node 0.
+    pub(crate) const fn among_followers(self) -> Self {
+        Self { skeleton: Skeleton::AroundFirstHub, ..self }
+    }
+
+    /// Returns the greatest distance between node 0 and another node, over links that work in both directions.
+    pub(crate) fn hops_from_first_hub(self, nodes: usize) -> u32 {
+        let cut = self.links(nodes);
+        let is_linked = |one, other| !cut.contains(&(one, other)) && !cut.contains(&(other, one));
+
+        let mut hops = 0;
+        let mut frontier = vec![0];
+        let mut unreached: Vec<usize> = (1..nodes).collect();
+        while !unreached.is_empty() {
+            frontier = unreached.extract_if(.., |node| frontier.iter().any(|near| is_linked(*near, *node))).collect();
+            assert!(!frontier.is_empty(), "the cluster is connected");
+            hops += 1;
+        }
+        hops
+    }
+
+    /// Returns the directed links that drop every message.
+    pub(crate) fn links(self, nodes: usize) -> BTreeSet<(usize, usize)> {
+        let rng = &mut Rng::new(self.shape_seed);
+        let mut order: Vec<usize> = (0..nodes).collect();
+        if self.skeleton != Skeleton::AroundFirstHub {
+            order.sort_by_cached_key(|_| rng.below(u64::MAX));
+        }
+
+        let mut cut = BTreeSet::new();
+        for later in 1..nodes {
+            let kept = match self.skeleton {
+                Skeleton::AroundFirstHub | Skeleton::Star => 0,
+                Skeleton::Tree => rng.index(later),
+                Skeleton::Line => later - 1,
+            };
+            for earlier in 0..later {
+                if earlier == kept || !rng.percent(self.share) {
+                    continue;
+                }
+                let directions = [(order[earlier], order[later]), (order[later], order[earlier])];
+                if rng.percent(self.one_way_share) {
+                    cut.insert(rng.one_of(&directions));
+                } else {
+                    cut.extend(directions);
+                }
+            }
+        }
+        cut
+    }
+}
+
 /// Returns a partition in which each node reaches only the `reach` nearest nodes on either side of it in a ring.
 pub(crate) fn ring(nodes: usize, reach: usize) -> Action {
     block(nodes, |from, to| from.abs_diff(to).min(nodes - from.abs_diff(to)) > reach)

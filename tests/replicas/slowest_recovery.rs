@@ -8,28 +8,42 @@ use std::time::Duration;
 
 use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::nodes::Kafka;
-use serde_json::json;
+use serde_json::{Value, json};
 use test_support::rng::Rng;
 
 use crate::cluster::NodeCluster;
 use crate::convergence::RECOVERY;
-use crate::faults::Fault;
+use crate::faults::{LastingCut, block};
+use crate::lasting_cuts;
 use crate::network::{Action, Cluster, Network};
+use crate::plans::{Ending, Plan};
 use crate::seeds::each_seed;
 
 const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// The longest time that a cluster may take to recover, if its latency is at most `max_latency`.
+/// The longest time that a cluster may take to recover from a plan with this ending, if its latency is at most
+/// `max_latency`.
 #[derive(Debug, Clone, Copy)]
 struct Promise {
+    ending: Ending,
     max_latency: Duration,
-    recovery: Duration,
+    recovery: fn(&Plan) -> Duration,
 }
 
-const PROMISES: [Promise; 2] =
-    [Promise { max_latency: ms(200), recovery: RECOVERY }, Promise { max_latency: ms(1000), recovery: ms(15_000) }];
+const LOG_PROMISES: [Promise; 2] = [
+    Promise { ending: Ending::Healed, max_latency: ms(200), recovery: |_| RECOVERY },
+    Promise { ending: Ending::Healed, max_latency: ms(1000), recovery: |_| ms(15_000) },
+];
+
+/// Kafka needs further round trips to accept operations and to make them stable.
+const SLOW_KAFKA_RECOVERY: Duration = Duration::from_secs(20);
+const KAFKA_PROMISES: [Promise; 2] =
+    [LOG_PROMISES[0], Promise { recovery: |_| SLOW_KAFKA_RECOVERY, ..LOG_PROMISES[1] }];
+
+const LASTING_CUT_PROMISE: Promise =
+    Promise { ending: Ending::LastingCut, max_latency: ms(1000), recovery: lasting_cuts::bound };
 
 /// The highest `--max-staleness` for which the promises hold.
 const MAX_STALENESS: Duration = ms(1700);
@@ -46,105 +60,11 @@ const MESSAGES_PER_START: usize = 10;
 /// The search may go on from a plan that is this much faster than the current one, and so leave a local maximum.
 const MAX_SETBACK: Duration = ms(100);
 
-/// The most steps in a plan.
-const MAX_STEPS: usize = 24;
-
 /// A cluster that has not converged after this long counts as stuck.
 const NEVER: Duration = Duration::from_secs(30);
 
 /// The time between two checks of whether a kafka cluster has converged.
 const POLL_INTERVAL: Duration = ms(50);
-
-#[derive(Debug, Clone, Copy)]
-enum Step {
-    Write { node: usize },
-    Start { fault: Fault, shape_seed: u64 },
-    Heal,
-}
-
-impl Step {
-    fn draw(nodes: usize, rng: &mut Rng) -> Self {
-        match rng.below(4) {
-            0 => Self::Heal,
-            1 => Self::Start { fault: rng.one_of(&Fault::ALL), shape_seed: rng.below(u64::MAX) },
-            _ => Self::Write { node: if rng.percent(25) { 0 } else { rng.index(nodes) } },
-        }
-    }
-}
-
-/// A cluster and what happens to it. The steps are sorted by their time, and a heal follows the last one.
-#[derive(Debug, Clone)]
-struct Plan {
-    nodes: usize,
-    latency: Duration,
-    settings: Settings,
-    steps: Vec<(Duration, Step)>,
-}
-
-impl Plan {
-    /// Draws a plan of 2 to 32 s. Half of the plans have the highest latency.
-    fn draw(nodes: usize, max_latency: Duration, settings: Settings, rng: &mut Rng) -> Self {
-        let span = Duration::from_secs(2 << rng.below(5));
-        let mut steps: Vec<_> = (0..=rng.index(MAX_STEPS)).map(|_| (rng.up_to(span), Step::draw(nodes, rng))).collect();
-        steps.sort_by_key(|(at, _)| *at);
-        Self { nodes, latency: rng.up_to(max_latency * 2).min(max_latency), settings, steps }
-    }
-
-    /// Returns this plan with one to three random changes.
-    fn variant(&self, max_latency: Duration, rng: &mut Rng) -> Self {
-        let mut plan = self.clone();
-        for _ in 0..=rng.below(3) {
-            plan.change(max_latency, rng);
-            plan.steps.sort_by_key(|(at, _)| *at);
-        }
-        plan
-    }
-
-    /// Moves, replaces, adds or removes steps, or changes the latency. A shift by 50 ms is about as likely as one by
-    /// 10 s.
-    fn change(&mut self, max_latency: Duration, rng: &mut Rng) {
-        let max_distance = Duration::from_secs(16) / (1 << rng.below(9));
-        let distance = rng.up_to(max_distance);
-        let is_later = rng.percent(50);
-        let shift = |time: Duration, distance| if is_later { time + distance } else { time.saturating_sub(distance) };
-
-        let steps = &mut self.steps;
-        let index = rng.index(steps.len());
-        let shifted = shift(steps[index].0, distance);
-        match rng.below(8) {
-            0 => {
-                for (at, _) in &mut steps[index..] {
-                    *at = shift(*at, distance);
-                }
-            }
-            1 => steps[index].1 = Step::draw(self.nodes, rng),
-            2 | 3 if steps.len() < MAX_STEPS => steps.push((shifted, Step::draw(self.nodes, rng))),
-            4 if steps.len() > 1 => {
-                steps.remove(index);
-            }
-            5 => self.latency = shift(self.latency, rng.up_to(distance / 8)).min(max_latency),
-            _ => steps[index].0 = shifted,
-        }
-    }
-
-    /// Returns each action with the wait before it. No wait is zero, because each start needs its own incarnation.
-    fn actions(&self) -> Vec<(Duration, Action)> {
-        let mut actions = Vec::new();
-        let mut now = Duration::ZERO;
-        for &(at, step) in &self.steps {
-            let wait = at.saturating_sub(now).max(Duration::from_micros(10));
-            now += wait;
-            let action = match step {
-                Step::Write { node } => Action::Append(node),
-                Step::Start { fault, shape_seed } => fault.draw_start(self.nodes, &mut Rng::new(shape_seed)),
-                Step::Heal => Action::Heal,
-            };
-            actions.push((wait, action));
-        }
-        actions.push((ms(1), Action::Heal));
-        actions
-    }
-}
 
 /// The result of running a plan.
 struct Outcome {
@@ -165,34 +85,47 @@ fn run_log(plan: &Plan) -> Outcome {
     Outcome { recovery: cluster.now.since(heal), messages: cluster.oracle.messages }
 }
 
-/// Runs a plan until every kafka node returns all acknowledged messages. The nodes have disks, so a kill loses none.
-fn run_kafka(plan: &Plan) -> Outcome {
-    let mut cluster = NodeCluster::<Kafka>::with_disks(plan.nodes, plan.latency, plan.settings, Rng::new(1));
-    cluster.min_latency = plan.latency;
-    let mut acknowledged = 0;
-    for (index, (wait, action)) in plan.actions().into_iter().enumerate() {
-        cluster.advance(wait);
-        acknowledged += cluster.take_replies("send_ok");
-        match action {
-            Action::Append(node) => cluster.send(node, json!({"type": "send", "key": "k", "msg": index})),
-            Action::Kill(node) => cluster.kill(node),
-            Action::Pause(node) => cluster.pause(node),
-            Action::Partition(links) => cluster.blocked = links,
-            Action::Heal => cluster.heal(),
-            Action::Start(_) | Action::Resume(_) => unreachable!("only a heal ends a fault"),
-        }
-    }
+/// Runs a plan with a lasting cut until all nodes hold the same operations.
+fn run_log_with_lasting_cut(plan: &Plan) -> Outcome {
+    let mut cluster = lasting_cuts::play(plan);
+    let recovery = lasting_cuts::time_to_converge(&mut cluster, lasting_cuts::bound(plan));
+    Outcome { recovery, messages: cluster.messages }
+}
 
-    let mut recovery = Duration::ZERO;
+/// Runs a plan until every kafka node returns all acknowledged messages.
+fn run_kafka(plan: &Plan) -> Outcome {
+    let mut cluster = kafka_cluster(plan.nodes, plan.latency, plan.settings);
+    let replies = plan.play(&mut cluster, send);
+    let acknowledged = replies.iter().filter(|reply| reply["type"] == "send_ok").count();
+    let recovery = time_to_show(&mut cluster, acknowledged);
+    Outcome { recovery, messages: cluster.messages }
+}
+
+/// Returns a cluster with a constant latency, also to the services. The nodes have disks, so a kill loses no message.
+fn kafka_cluster(nodes: usize, latency: Duration, settings: Settings) -> NodeCluster<Kafka> {
+    let mut cluster = NodeCluster::with_disks(nodes, latency, settings, Rng::new(1));
+    cluster.min_latency = latency;
+    cluster.lin_kv_delay = latency;
+    cluster
+}
+
+fn send(number: usize) -> Value {
+    json!({"type": "send", "key": "k", "msg": number})
+}
+
+/// Returns how long it takes until every node returns the `acknowledged` messages, and those acknowledged meanwhile.
+fn time_to_show(cluster: &mut NodeCluster<Kafka>, mut acknowledged: usize) -> Duration {
+    let nodes = cluster.nodes().count();
+    let mut elapsed = Duration::ZERO;
     loop {
         cluster.advance(POLL_INTERVAL);
-        recovery += POLL_INTERVAL;
-        // A node that waited for lin-kv during a fault acknowledges its messages only now.
+        elapsed += POLL_INTERVAL;
+        // A node that waited for its start number during a fault acknowledges its messages only now.
         acknowledged += cluster.take_replies("send_ok");
 
-        let has_converged = (0..plan.nodes).all(|node| visible_messages(&mut cluster, node) >= acknowledged);
-        if has_converged || recovery >= NEVER {
-            return Outcome { recovery, messages: cluster.messages };
+        let has_converged = (0..nodes).all(|node| visible_messages(cluster, node) >= acknowledged);
+        if has_converged || elapsed >= NEVER {
+            return elapsed;
         }
     }
 }
@@ -213,17 +146,17 @@ fn search(run: fn(&Plan) -> Outcome, promise: Promise, seed: u64) {
     let max_staleness = rng.one_of(&[None, None, Some(Duration::ZERO), Some(MAX_STALENESS), Some(any_staleness)]);
     let settings = Settings { max_staleness };
 
-    let mut current = Plan::draw(nodes, promise.max_latency, settings, rng);
+    let mut current = Plan::draw(nodes, promise.max_latency, settings, promise.ending, rng);
     let mut current_recovery = Duration::ZERO;
     let mut spent = 0;
     while spent < MESSAGES_PER_SEARCH {
         let plan = if spent < MESSAGES_FOR_RANDOM_PLANS {
-            Plan::draw(nodes, promise.max_latency, settings, rng)
+            Plan::draw(nodes, promise.max_latency, settings, promise.ending, rng)
         } else {
             current.variant(promise.max_latency, rng)
         };
         let Outcome { recovery, messages } = run(&plan);
-        assert!(recovery <= promise.recovery, "the recovery takes {recovery:?}: {plan:?}");
+        assert!(recovery <= (promise.recovery)(&plan), "the recovery takes {recovery:?}: {plan:?}");
 
         spent += messages + MESSAGES_PER_START * nodes;
         if recovery + rng.up_to(MAX_SETBACK) >= current_recovery {
@@ -236,7 +169,7 @@ fn search(run: fn(&Plan) -> Outcome, promise: Promise, seed: u64) {
 #[test]
 fn the_slowest_recovery_of_the_log_is_within_its_bounds() {
     each_seed("the_slowest_recovery_of_the_log_is_within_its_bounds", 4, |seed| {
-        for promise in PROMISES {
+        for promise in LOG_PROMISES {
             search(run_log, promise, seed);
         }
     });
@@ -245,8 +178,62 @@ fn the_slowest_recovery_of_the_log_is_within_its_bounds() {
 #[test]
 fn the_slowest_recovery_of_kafka_is_within_its_bounds() {
     each_seed("the_slowest_recovery_of_kafka_is_within_its_bounds", 1, |seed| {
-        for promise in PROMISES {
+        for promise in KAFKA_PROMISES {
             search(run_kafka, promise, seed);
         }
     });
+}
+
+#[test]
+fn the_slowest_recovery_with_a_lasting_cut_is_within_its_bound() {
+    each_seed("the_slowest_recovery_with_a_lasting_cut_is_within_its_bound", 3, |seed| {
+        search(run_log_with_lasting_cut, LASTING_CUT_PROMISE, seed);
+    });
+}
+
+/// Messages become visible only while one hub reaches all nodes, so the cut spares the links of node 0.
+#[test]
+fn kafka_recovers_although_links_between_its_followers_stay_cut() {
+    each_seed("kafka_recovers_although_links_between_its_followers_stay_cut", 100, |seed| {
+        let rng = &mut Rng::new(seed);
+        let Promise { max_latency, recovery: bound, .. } = rng.one_of(&KAFKA_PROMISES);
+        let mut plan = Plan::draw(3 + rng.index(6), max_latency, Settings::default(), Ending::LastingCut, rng);
+        plan.lasting_cut = plan.lasting_cut.map(LastingCut::among_followers);
+
+        let Outcome { recovery, .. } = run_kafka(&plan);
+        assert!(recovery <= bound(&plan), "the recovery takes {recovery:?}: {plan:?}");
+    });
+}
+
+/// The waits before the actions are in microseconds. Plans like these are slower than any that the search finds.
+#[test]
+fn a_slow_kafka_cluster_recovers_in_time_from_many_restarts_around_a_cut() {
+    const NODES: usize = 5;
+    let is_cut_off = |node| node == 1 || node == 4;
+    let actions = [
+        Action::Kill(3),
+        Action::Start(1),
+        Action::Append(4),
+        Action::Start(3),
+        Action::Start(0),
+        block(NODES, |from, to| is_cut_off(from) != is_cut_off(to)),
+        Action::Start(0),
+        Action::Kill(3),
+        Action::Append(4),
+        Action::Heal,
+    ];
+
+    let promise = KAFKA_PROMISES[1];
+    for waits in [
+        [1_320_000, 890_000, 1_480_000, 10_220_000, 1_160_000, 2_180_000, 18_220_000, 2_110_000, 980_000, 5_540_000],
+        [88_164, 917_505, 10, 12_219_190, 1_989_813, 4_947_391, 15_148_124, 1_706_595, 10, 7_056_380],
+    ] {
+        let mut cluster = kafka_cluster(NODES, promise.max_latency, Settings::default());
+        for (wait, action) in waits.into_iter().zip(actions.clone()) {
+            cluster.advance(Duration::from_micros(wait));
+            cluster.perform(action, send(7));
+        }
+        let recovery = time_to_show(&mut cluster, 2);
+        assert!(recovery <= SLOW_KAFKA_RECOVERY, "the recovery takes {recovery:?}");
+    }
 }
