@@ -17,35 +17,26 @@ use crate::node::{Node, Peer};
 use crate::outbox::Outbox;
 use crate::time::Time;
 
-/// A renewed incarnation exceeds the clock that it overtakes by at most this many microseconds. The number is prime, so
+/// A renewed incarnation exceeds the one that it overtakes by at most this many microseconds. The number is prime, so
 /// that start times a whole number of seconds apart leave different remainders.
 const RENEWAL_SPREAD: u64 = 1_000_003;
 
-/// A replica overtakes only clocks below this one, so that its new incarnation is valid whatever a message says.
+/// A replica overtakes only incarnations below this one, so that its new one is valid whatever a message says.
 const OVERTAKABLE_END: u64 = INCARNATIONS_END / 2;
 
 impl Replica {
-    /// If a message acknowledges a higher incarnation of this node than this replica's, returns the time that this
-    /// replica must overtake: the clock of that dead process in its latest message to the sender.
-    ///
-    /// Overtaking only its start would leave this replica's routes older than those of the dead process, and nodes
-    /// would refuse them for as long as that process had run.
+    /// Returns the incarnation of this node that a message acknowledges, if it is higher than this replica's.
     #[inline]
-    pub(super) fn clock_to_overtake(&self, message: &Message<'_>) -> Option<u64> {
-        let ack = message.header.ack?;
-        if ack.incarnation <= self.me().incarnation {
-            return None;
-        }
-        let last_clock = ack.incarnation.saturating_add(ack.age);
-        if last_clock < OVERTAKABLE_END { Some(last_clock) } else { None }
+    pub(super) fn incarnation_to_overtake(&self, message: &Message<'_>) -> Option<u64> {
+        let acknowledged = message.header.ack?.incarnation;
+        (self.me().incarnation < acknowledged && acknowledged < OVERTAKABLE_END).then_some(acknowledged)
     }
 
-    /// Continues as an incarnation above the clock `overtaken`. To the peers, this is a restart with a disk: the
-    /// replica keeps its log and what is stable, and forgets everything about them. The caller must start replication
-    /// again.
+    /// Continues as an incarnation above `overtaken`. To the peers, this is a restart with a disk: the replica keeps
+    /// its log and what is stable, and forgets everything about them. The caller must start replication again.
     #[cold]
     pub(super) fn renew<N: Node<Timer: From<Tick>>>(&mut self, overtaken: u64, out: &mut Outbox<N>) {
-        // Two processes of this node may overtake the same clock. A step that depends on the start time makes it
+        // Two processes of this node may overtake the same incarnation. A step that depends on the start time makes it
         // very unlikely that they choose the same number.
         let step = 1 + (self.me().incarnation % RENEWAL_SPREAD);
         let incarnation = overtaken + step;

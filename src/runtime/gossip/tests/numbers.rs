@@ -88,14 +88,12 @@ fn an_incarnation_in_a_label_or_a_list_must_fit_in_62_bits() {
 }
 
 #[test]
-fn a_replica_overtakes_only_a_higher_incarnation_whose_clock_fits_in_61_bits() {
-    let (end, age) = (1 << 61, 7);
-    for (incarnation, is_overtaken) in
-        [(STARTED, false), (STARTED + 1, true), (end - age - 1, true), (end - age, false)]
-    {
-        let header = Header { ack: Some(Ack { incarnation, age, ..ACK }), ..Header::default() };
-        let overtaken = receive_header(header, |message| replica(0, None).clock_to_overtake(&message));
-        assert_eq!(overtaken, Some(is_overtaken.then_some(incarnation + age)));
+fn a_replica_overtakes_only_a_higher_incarnation_that_fits_in_61_bits() {
+    let end = 1 << 61;
+    for (incarnation, is_overtaken) in [(STARTED, false), (STARTED + 1, true), (end - 1, true), (end, false)] {
+        let header = Header { ack: Some(Ack { incarnation, ..ACK }), ..Header::default() };
+        let overtaken = receive_header(header, |message| replica(0, None).incarnation_to_overtake(&message));
+        assert_eq!(overtaken, Some(is_overtaken.then_some(incarnation)));
     }
 }
 
