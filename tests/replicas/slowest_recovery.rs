@@ -229,11 +229,13 @@ fn a_slow_kafka_cluster_recovers_in_time_from_many_restarts_around_a_cut() {
         [88_164, 917_505, 10, 12_219_190, 1_989_813, 4_947_391, 15_148_124, 1_706_595, 10, 7_056_380],
     ] {
         let mut cluster = kafka_cluster(NODES, promise.max_latency, Settings::default());
+        let mut acknowledged = 0;
         for (wait, action) in waits.into_iter().zip(actions.clone()) {
             cluster.advance(Duration::from_micros(wait));
+            acknowledged += cluster.take_replies("send_ok");
             cluster.perform(action, send(7));
         }
-        let recovery = time_to_show(&mut cluster, 2);
+        let recovery = time_to_show(&mut cluster, acknowledged);
         assert!(recovery <= SLOW_KAFKA_RECOVERY, "the recovery takes {recovery:?}");
     }
 }

@@ -161,15 +161,18 @@ fn the_first_audit_waits_two_periods_between_1_and_15_seconds_and_a_second_more_
 }
 
 #[test]
-fn a_hub_that_has_measured_nothing_delays_its_announcement_by_up_to_two_seconds() {
-    for (me, delay) in [(1, 0), (2, 50), (40, 1950), (41, 2000), (42, 2000)] {
-        let mut replica = replica(me, None);
-        for peer in (0..me).map(Peer::at) {
-            replica.links[peer].suspect(NOW);
-        }
-        replica.choose_parent(NOW);
-        assert_eq!(delay_of(Event::Announce, &mut replica), ms(delay), "node {me}");
-    }
+fn a_node_searches_for_other_hubs_every_20_seconds_until_it_follows_the_first_hub_again() {
+    let mut replica = replica(1, None);
+    replica.links[FIRST_HUB].suspect(NOW);
+    replica.choose_parent(NOW);
+    assert_eq!(delay_of(Event::Search, &mut replica), ms(20_000));
+    replica.search(NOW);
+    assert_eq!(delay_of(Event::Search, &mut replica), ms(20_000));
+
+    replica.search(NOW);
+    replica.links[FIRST_HUB].record_echo(NOW);
+    replica.choose_parent(NOW);
+    assert!(!replica.deadlines.is_set(Event::Search));
 }
 
 #[test]
