@@ -33,7 +33,7 @@ const PROMPT: Duration = seconds(6);
 /// Returns the time in which `docs/gossip.md` promises that a cluster converges despite the plan's lasting cut.
 pub(crate) fn bound(plan: &Plan) -> Duration {
     let hops = plan.lasting_cut.expect("the plan has a lasting cut").hops_from_first_hub(plan.nodes);
-    seconds(600) + seconds(5) * hops
+    seconds(40) + seconds(15) * hops
 }
 
 pub(crate) fn append(number: usize) -> Value {
