@@ -2,6 +2,7 @@
 
 mod handler_allocations;
 mod hostile_input;
+mod long_transactions;
 mod node_help;
 mod old_objects;
 mod process;

@@ -51,6 +51,33 @@ fn a_transaction_that_reads_a_list_that_exceeds_a_line_has_no_effect() {
 }
 
 #[test]
+fn a_long_transaction_with_a_short_reply_is_executed_on_every_node() {
+    let mut pair = Pair::<ListAppend>::new();
+    let reads = r#"["r",2,null],"#.repeat(3000);
+    for node in [0, 1] {
+        assert_eq!(pair.request(node, &format!(r#""type":"txn","txn":[{reads}["append",1,{node}]]"#)).0, "txn_ok");
+    }
+    for node in [0, 1] {
+        let (_, body) = pair.request(node, &format!(r#""type":"txn","txn":[{reads}["r",1,null]]"#));
+        let expected = format!(r#""txn":[{reads}["r",1,[0,1]]]"#);
+        assert!(find(&body, expected.as_bytes()).is_some(), "{:.300}", String::from_utf8_lossy(&body));
+    }
+}
+
+#[test]
+fn a_transaction_that_reads_its_own_appends_beyond_a_line_has_no_effect() {
+    let mut pair = Pair::<ListAppend>::new();
+    let reads = r#",["r",1,null]"#.repeat(3000);
+    let txn = format!(r#""type":"txn","txn":[["append",1,"{}"]{reads}]"#, "x".repeat(MAX_REPLY / 3000));
+    let (kind, body) = pair.request(1, &txn);
+    assert!(is_rejection(&kind, &body), "{:.300}", String::from_utf8_lossy(&body));
+    for node in [0, 1] {
+        let (_, body) = pair.request(node, r#""type":"txn","txn":[["r",1,null]]"#);
+        assert!(find(&body, br#"["r",1,null]"#).is_some(), "{:.300}", String::from_utf8_lossy(&body));
+    }
+}
+
+#[test]
 fn a_transaction_whose_reply_would_exceed_a_line_has_no_effect() {
     let mut pair = Pair::<Txn>::new();
     assert_eq!(pair.request(0, &format!(r#""type":"txn","txn":[["w",1,{}]]"#, large("x"))).0, "txn_ok");
