@@ -15,6 +15,7 @@ mod json;
 mod limits;
 mod malformed;
 mod one_line;
+mod pieces;
 mod probe;
 mod quote;
 mod reader;

@@ -8,11 +8,16 @@ use simd_json::{Buffers, ErrorType, Node, Tape};
 use super::envelope::Envelope;
 use super::integer_lists::IntegerLists;
 use super::json::{Json, has_wide_integer};
+use super::pieces::{self, Invalid};
 use super::{MAX_DEPTH, PADDING};
 
 /// The parser's buffers are kept for reuse only after a line of at most this many bytes. The buffers take ten times as
 /// much memory as the line, and most nodes receive only one longer line: the `topology` message.
 const MAX_LINE_FOR_REUSE: usize = 1 << 14;
+
+/// A longer line is parsed in [`pieces`]. Parsing at once is faster, but can reserve some 50 bytes of memory for each
+/// byte of the line.
+const MAX_LINE_AT_ONCE: usize = 4 << 20;
 
 /// The length in bytes of the bodies for which a new reader has room.
 const INITIAL_CAPACITY: usize = 1 << 10;
@@ -101,6 +106,9 @@ impl Reader {
         handle: impl FnOnce(Result<&Message<'_>, Unreadable>) -> R,
     ) -> R {
         assert!(buffer.len() >= len + PADDING, "a line must be followed by padding");
+        if len > MAX_LINE_AT_ONCE {
+            return self.read_in_pieces(&buffer[..len], handle);
+        }
 
         // Fast path: with Maelstrom's usual envelope, only the body needs the parser.
         if let Some(Envelope { id, src, dest, padded_body, body_len }) = Envelope::split(buffer, len) {
@@ -175,17 +183,39 @@ impl Reader {
     ) -> R {
         let mut tape = self.take_tape();
         let result = match simd_json::fill_tape_padded(buffer, len, &mut self.line_buffers, &mut tape) {
-            Ok(()) if has_wide_integer(&tape.0) => handle(Err(Unreadable::Syntax(INTEGER_LIMIT.to_owned()))),
-            Ok(()) => match &Message::from_nodes(&tape.0) {
-                Ok(message) => handle(Ok(message)),
-                Err(why) => handle(Err(Unreadable::NotAMessage(why))),
-            },
-            Err(why) => handle(Err(syntax_error(&why))),
+            Ok(()) => handle_tape(&tape.0, handle),
+            Err(why) => handle(Err(syntax_error(why.error(), &why))),
         };
         self.tape = tape.reset();
         self.free_large_buffers(len);
         self.has_left_fast_path = true;
         result
+    }
+
+    /// Like [`read_whole`](Self::read_whole), but with little more memory than the line's values need.
+    #[cold]
+    #[inline(never)]
+    fn read_in_pieces<R>(&mut self, line: &[u8], handle: impl FnOnce(Result<&Message<'_>, Unreadable>) -> R) -> R {
+        self.has_left_fast_path = true;
+        let mut pieces = pieces::cut(line, pieces::PIECE_MARKS);
+        match pieces::parse(&mut pieces) {
+            Ok(tape) => handle_tape(&tape, handle),
+            Err(Invalid { why, offset }) => {
+                let kind = why.error();
+                handle(Err(syntax_error(kind, &format_args!("{kind:?} at character {offset}"))))
+            }
+        }
+    }
+}
+
+/// Passes the message on the tape of a whole line to `handle`.
+fn handle_tape<R>(tape: &[Node<'_>], handle: impl FnOnce(Result<&Message<'_>, Unreadable>) -> R) -> R {
+    if has_wide_integer(tape) {
+        return handle(Err(Unreadable::Syntax(INTEGER_LIMIT.to_owned())));
+    }
+    match &Message::from_nodes(tape) {
+        Ok(message) => handle(Ok(message)),
+        Err(why) => handle(Err(Unreadable::NotAMessage(why))),
     }
 }
 
@@ -194,10 +224,10 @@ const INTEGER_LIMIT: &str = "an integer must fit in 64 bits";
 
 /// Describes an error of the parser, and names the limit that a valid JSON text may have exceeded.
 #[cold]
-fn syntax_error(why: &simd_json::Error) -> Unreadable {
-    let description = if *why.error() == ErrorType::InvalidNumber {
+fn syntax_error(kind: &ErrorType, why: &dyn fmt::Display) -> Unreadable {
+    let description = if *kind == ErrorType::InvalidNumber {
         format!("{why}; {INTEGER_LIMIT}")
-    } else if matches!(why.error(), ErrorType::DepthLimitExceeded) {
+    } else if matches!(kind, ErrorType::DepthLimitExceeded) {
         format!("{why}; a line may be nested {MAX_DEPTH} deep")
     } else {
         why.to_string()
@@ -260,6 +290,23 @@ impl<'a> Message<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_line_beyond_the_limit_is_parsed_in_pieces() {
+        for (len, is_in_pieces) in [(MAX_LINE_AT_ONCE, false), (MAX_LINE_AT_ONCE + 1, true)] {
+            let items = 2 * pieces::PIECE_MARKS;
+            let start =
+                format!(r#"{{"src":"c1","dest":"n0","body":{{"list":[{}[]],"msg_id":7}}"#, "1,".repeat(items - 1));
+            let line = format!("{start}{}}}", " ".repeat(len - start.len() - 1));
+            let mut reader = Reader::default();
+            let read = reader.read(&mut [line.as_bytes(), &[0; PADDING]].concat(), len, |message| {
+                let message = message.ok()?;
+                Some((message.msg_id?, message.body.get("list")?.items()?.count()))
+            });
+            assert_eq!(read, Some((7, items)));
+            assert_eq!(reader.has_left_fast_path(), is_in_pieces);
+        }
+    }
 
     #[test]
     fn the_buffers_are_kept_only_after_a_line_up_to_the_limit() {
