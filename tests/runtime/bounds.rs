@@ -2,6 +2,7 @@
 //! node accepts must be readable at the other. A rejected value must produce a definite error and have no effect.
 
 mod growth;
+mod memory;
 mod pair;
 
 use std::time::Duration;

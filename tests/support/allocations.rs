@@ -13,6 +13,8 @@ thread_local! {
     static HELD: Cell<usize> = const { Cell::new(0) };
     /// Bytes in the new blocks that this thread has allocated. Resizing a block does not count.
     static NEW: Cell<usize> = const { Cell::new(0) };
+    /// The highest value of `HELD` since [`peak_bytes`] was last called. It is signed, because `HELD` wraps around.
+    static PEAK: Cell<isize> = const { Cell::new(0) };
 }
 
 struct Counting;
@@ -22,6 +24,9 @@ impl Counting {
         // A thread that is exiting may already have destroyed its counters.
         COUNT.try_with(|count| count.set(count.get() + allocations)).ok();
         HELD.try_with(|held| held.set(held.get().wrapping_add(allocated).wrapping_sub(freed))).ok();
+        if let Ok(held) = HELD.try_with(Cell::get) {
+            PEAK.try_with(|peak| peak.set(peak.get().max(held.cast_signed()))).ok();
+        }
         if freed == 0 {
             NEW.try_with(|new| new.set(new.get().wrapping_add(allocated))).ok();
         }
@@ -77,6 +82,14 @@ pub fn new_bytes(run: impl FnOnce()) -> usize {
     NEW.get().wrapping_sub(before)
 }
 
+/// Runs a closure and returns the most bytes that it held at once, including capacity that it never used.
+pub fn peak_bytes(run: impl FnOnce()) -> usize {
+    let before = HELD.get().cast_signed();
+    PEAK.set(before);
+    run();
+    PEAK.get().abs_diff(before)
+}
+
 /// Drops a value and returns the number of heap bytes that were freed.
 pub fn heap_size<T>(value: T) -> usize {
     let before = HELD.get();
@@ -90,5 +103,6 @@ fn allocations_and_bytes_are_counted() {
     assert_eq!(allocations(|| ()), 0);
     assert_eq!(heap_size(std::hint::black_box(vec![7_u8; 1000])), 1000);
     assert_eq!(heap_size(7), 0);
+    assert_eq!(peak_bytes(|| (1..=3).for_each(|len| drop(std::hint::black_box(vec![7_u8; len])))), 3);
     assert_eq!(new_bytes(|| std::hint::black_box(vec![7_u8; 1000]).push(7)), 1000);
 }
