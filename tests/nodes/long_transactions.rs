@@ -1,11 +1,9 @@
 //! Tests that txn-list-append replays a long transaction as it ran, whichever release has logged it.
-//!
-//! The folder `long_transactions` is a data directory of release `48a8999b`, without most zeros at the end of its log.
-//! The log has three transactions, which append 1, 2 and 3 to key 1. That release aborted the second, because its 2,600
-//! reads exceeded its bound on the size of the reply.
 
 use std::fs;
 use std::path::Path;
+
+use test_support::earlier::stored_files;
 
 use crate::process::Process;
 
@@ -22,7 +20,8 @@ fn execute(directory: &Path, ops: &str) -> String {
 #[test]
 fn a_transaction_that_an_earlier_release_aborted_stays_aborted_and_succeeds_if_sent_again() {
     let directory = tempfile::tempdir().expect("create a directory");
-    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/nodes/long_transactions");
+    let releases = stored_files();
+    let stored = releases.path().join("48a8999b/long_transactions");
     for name in ["00000000000000000001.log", "owner"] {
         fs::copy(stored.join(name), directory.path().join(name)).expect("copy the file");
     }

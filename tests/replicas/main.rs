@@ -13,6 +13,7 @@ mod convergence;
 mod costs;
 mod decode;
 mod direct;
+mod earlier;
 mod exhaustive;
 mod failover_costs;
 mod fault_plan;

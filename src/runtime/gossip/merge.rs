@@ -127,3 +127,44 @@ impl Replica {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::gossip::header::{Header, LogRange};
+    use crate::gossip::log::Log;
+    use crate::gossip::peer::Confirmation;
+    use crate::gossip::runs::{Origins, RunWriter};
+    use crate::gossip::tests::{STARTED, receive, replica};
+    use crate::wire::Line;
+
+    /// The higher incarnation is the dead one if the clock was set back. Only integers are copied in bulk.
+    #[test]
+    fn any_first_operation_of_a_lower_incarnation_makes_the_higher_one_unconfirmed() {
+        let [sender, restarted] = [1, 2].map(Peer::at);
+        let now = Time::from_millis(7);
+        for operation in [&b"7"[..], b"true"] {
+            let mut receiver = Replica::new(Peer::FIRST, STARTED, 3, None, Log::default());
+            receiver.record_incarnation(restarted, STARTED, Time::ZERO);
+            receiver.links[restarted].confirmation = Confirmation::Confirmed;
+
+            let Replica { mut log, .. } = replica(sender.index(), None);
+            let lower = log.intern(Origin { node: restarted.into(), incarnation: STARTED - 1 });
+            log.insert(lower, 1, None, std::iter::once(operation));
+            let log_range = LogRange { start: 0, end: 1, stable_end: 0, is_partial: false };
+            let header = Header { log_range: Some(log_range), ..Header::default() };
+
+            let write = |line: Line<'_>| {
+                let mut writer = RunWriter::default();
+                let line = line.field_unchecked("ops", |text| {
+                    writer.write(text, &log, std::iter::once(0..1), Origins::All);
+                });
+                header.write(line, STARTED, Time::ZERO, &mut writer.labels);
+            };
+            receive(write, |message| receiver.merge(sender, &message, now)).expect("the message is valid");
+
+            assert_eq!(receiver.log.text(0), operation);
+            assert_eq!(receiver.links[restarted].confirmation, Confirmation::Pending { since: now });
+        }
+    }
+}

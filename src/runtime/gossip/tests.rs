@@ -13,15 +13,15 @@ use crate::time::{Duration, Time};
 use crate::wire::{Field, Line, PADDING, Reader};
 
 /// The incarnation of the nodes in these tests.
-const STARTED: u64 = 1_763_838_000_000_000;
+pub(super) const STARTED: u64 = 1_763_838_000_000_000;
 
 /// Returns a new replica of the node `me`, in a cluster that has one higher-numbered node.
-fn replica(me: usize, max_staleness: Option<Duration>) -> Replica {
+pub(super) fn replica(me: usize, max_staleness: Option<Duration>) -> Replica {
     Replica::new(Peer::at(me), STARTED, me + 2, max_staleness, Log::default())
 }
 
 /// Encodes the message that `write` ends, and passes it to `read`. Returns `None` if the receiver refuses the message.
-fn receive<R>(write: impl FnOnce(Line<'_>), read: impl FnOnce(Message<'_>) -> R) -> Option<R> {
+pub(super) fn receive<R>(write: impl FnOnce(Line<'_>), read: impl FnOnce(Message<'_>) -> R) -> Option<R> {
     let mut line = Vec::new();
     write(Line::begin(&mut line, b"{\"src\":\"n1\",\"dest\":\"", b"n0", "gossip"));
     let length = line.len() - 1;

@@ -100,7 +100,7 @@ fn a_replica_overtakes_only_a_higher_incarnation_that_fits_in_61_bits() {
 #[test]
 fn a_route_has_at_most_sixteen_hops() {
     let peer = Peer::at(5);
-    let route = |hops| Route { hub: Peer::FIRST, beat: 1, hops };
+    let route = |hops| Route { hub: Peer::FIRST, beat: (STARTED, 1), hops };
     let extended = |hops| through(peer, Some(route(hops)), |_| Feasibility::default());
     assert_eq!(extended(15), route(16));
     assert_eq!(extended(16).hub, peer);

@@ -7,7 +7,6 @@ use crate::gossip::mode::Mode;
 use crate::gossip::replica::{FIRST_HUB, Replica};
 use crate::gossip::rounds::Rounds;
 use crate::gossip::timing::Event;
-use crate::node::Peer;
 use crate::round_trip::{ASSUMED, RoundTrip, TIMER_SLACK};
 use crate::time::{Duration, Time};
 

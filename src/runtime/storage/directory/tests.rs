@@ -122,6 +122,25 @@ fn a_second_process_is_refused() {
 }
 
 #[test]
+fn a_directory_without_an_owner_is_claimed_only_by_a_node_that_can_have_stored_its_data() {
+    for is_compatible in [true, false] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (mut storage, _) = opened(folder.path());
+        commit(&mut storage, &[b"earlier"]);
+
+        let mut batch = Batch::default();
+        batch.claim("node n0 of n0".to_owned(), is_compatible);
+        batch.push(b"later");
+        let refusal = storage.commit(&mut batch).err().map(|error| error.to_string());
+        assert_eq!(refusal.is_some_and(|text| text.contains("a different kind of node")), !is_compatible);
+        drop(storage);
+
+        assert_eq!(folder.path().join(OWNER).exists(), is_compatible);
+        assert_eq!(records(&opened(folder.path()).1).len(), if is_compatible { 2 } else { 1 });
+    }
+}
+
+#[test]
 fn corruption_is_reported_with_file_and_offset() {
     let folder = tempfile::tempdir().expect("a folder");
     let (mut storage, _) = opened(folder.path());
