@@ -362,7 +362,7 @@ impl Requests {
     /// Replaces the high bits of this process's incarnation with an epoch from the services, before any request has
     /// been sent. A clock that is set back could repeat the incarnation or the read numbers of an earlier process, and
     /// this process would then take the results of that process's requests for its own.
-    pub(super) const fn order_by(&mut self, epoch: u64) {
+    pub(super) const fn number_by_epoch(&mut self, epoch: u64) {
         // The read numbers of a process may reach into the next block of `MAX_READS`, so each epoch gets two blocks.
         let block = 2 * (epoch % EPOCHS_WITH_OWN_BLOCKS);
         self.process = block * MAX_READS + self.process % MAX_READS;
