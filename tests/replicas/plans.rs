@@ -179,7 +179,7 @@ impl Plan {
                     cluster.restart(node);
                 }
                 Step::Write { .. } | Step::Start { .. } | Step::Heal => {
-                    cluster.perform(self.action(step), write(index))
+                    cluster.perform(self.action(step), write(index));
                 }
             }
         }
