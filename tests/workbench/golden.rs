@@ -79,6 +79,8 @@ fn runs_with_faults_are_unchanged() {
         let line = format!("test -w {workload} --virtual-time --seed 10 --node-count 4 --concurrency 2n --rate 20");
         // The echo node is stateless, so it has no `--durable` option.
         let line = line + if workload == "echo" { "" } else { " --durable" };
+        // A Raft cluster with disks starts only while all nodes reach each other, so it could serve nothing otherwise.
+        let line = line + if ["lin-kv", "txn-list-append"].contains(&workload) { " --warm-up 1" } else { "" };
         let line = format!("{line} --time-limit 8 --latency 30 --latency-dist exponential --loss 0.05");
         let line = format!(
             "{line} --nemesis partition,one-way,kill,pause,slow,skew --nemesis-interval 2 --verbose --junit junit.xml"
