@@ -117,7 +117,7 @@ impl LastingCut {
         let rng = &mut Rng::new(self.shape_seed);
         let mut order: Vec<usize> = (0..nodes).collect();
         if self.skeleton != Skeleton::AroundFirstHub {
-            order.sort_by_cached_key(|_| rng.below(u64::MAX));
+            rng.shuffle(&mut order);
         }
 
         let mut cut = BTreeSet::new();
