@@ -1,12 +1,12 @@
 //! Serializes a serde value as JSON.
 //!
-//! Most fields are a string, an integer or a list of those, which [`scalars`](super::scalars) writes faster than
-//! `serde_json` does. All other values go to `serde_json`. The serializer of simd-json refuses boolean keys and writes
-//! `0.1_f32` as `0.10000000149011612`.
+//! Most fields are a string, an integer, or a list or a tuple of those, which [`scalars`](super::scalars) writes faster
+//! than `serde_json` does. All other values go to `serde_json`. The serializer of simd-json refuses boolean keys and
+//! writes `0.1_f32` as `0.10000000149011612`.
 
 use std::fmt::Display;
 
-use serde::ser::SerializeSeq;
+use serde::ser::{SerializeSeq, SerializeTuple};
 use serde::{Serialize, Serializer};
 use serde_json::ser::{Compound, Formatter};
 use serde_json::{Error, Result};
@@ -27,7 +27,7 @@ pub(super) fn serialize(
 struct Dispatch<'s, 'o, F> {
     out: &'o mut Vec<u8>,
     format: F,
-    /// Holds the serializer of `serde_json`, which a tuple or a map borrows while it is written.
+    /// Holds the serializer of `serde_json`, which a struct or a map borrows while it is written.
     fallback: &'s mut Option<serde_json::Serializer<&'o mut Vec<u8>, F>>,
 }
 
@@ -55,7 +55,7 @@ impl<'s, 'o, F: Formatter + Copy> Serializer for Dispatch<'s, 'o, F> {
     type Ok = ();
     type Error = Error;
     type SerializeSeq = List<'o, F>;
-    type SerializeTuple = Self::SerializeMap;
+    type SerializeTuple = List<'o, F>;
     type SerializeTupleStruct = Self::SerializeMap;
     type SerializeTupleVariant = Self::SerializeMap;
     type SerializeMap = Compound<'s, &'o mut Vec<u8>, F>;
@@ -72,6 +72,21 @@ impl<'s, 'o, F: Formatter + Copy> Serializer for Dispatch<'s, 'o, F> {
     fn serialize_seq(mut self, _: Option<usize>) -> Result<List<'o, F>> {
         self.format.begin_array(self.out).map_err(Error::io)?;
         Ok(List { out: self.out, format: self.format })
+    }
+
+    #[inline]
+    fn serialize_tuple(self, len: usize) -> Result<List<'o, F>> {
+        self.serialize_seq(Some(len))
+    }
+
+    #[inline]
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
+        value.serialize(self)
+    }
+
+    #[inline]
+    fn serialize_char(self, letter: char) -> Result<()> {
+        self.serialize_str(letter.encode_utf8(&mut [0; char::MAX_LEN_UTF8]))
     }
 
     /// Writes the usual sum of a counter like any other integer.
@@ -99,17 +114,14 @@ impl<'s, 'o, F: Formatter + Copy> Serializer for Dispatch<'s, 'o, F> {
         serialize_u128(value: u128) -> ();
         serialize_f32(value: f32) -> ();
         serialize_f64(value: f64) -> ();
-        serialize_char(value: char) -> ();
         serialize_bytes(value: &[u8]) -> ();
         serialize_none() -> ();
-        serialize_some<Serialize>(value: &T) -> ();
         serialize_unit() -> ();
         serialize_unit_struct(name: &'static str) -> ();
         serialize_unit_variant(name: &'static str, at: u32, variant: &'static str) -> ();
         serialize_newtype_struct<Serialize>(name: &'static str, value: &T) -> ();
         serialize_newtype_variant<Serialize>(name: &'static str, at: u32, variant: &'static str, value: &T) -> ();
         collect_str<Display>(value: &T) -> ();
-        serialize_tuple(len: usize) -> Self::SerializeMap;
         serialize_tuple_struct(name: &'static str, len: usize) -> Self::SerializeMap;
         serialize_tuple_variant(name: &'static str, at: u32, variant: &'static str, len: usize) -> Self::SerializeMap;
         serialize_map(len: Option<usize>) -> Self::SerializeMap;
@@ -140,6 +152,21 @@ impl<F: Formatter + Copy> SerializeSeq for List<'_, F> {
         // An empty list ends with its opening bracket, and has no comma to remove.
         self.out.pop_if(|last| *last == b',');
         self.format.end_array(self.out).map_err(Error::io)
+    }
+}
+
+impl<F: Formatter + Copy> SerializeTuple for List<'_, F> {
+    type Ok = ();
+    type Error = Error;
+
+    #[inline]
+    fn serialize_element<T: Serialize + ?Sized>(&mut self, element: &T) -> Result<()> {
+        SerializeSeq::serialize_element(self, element)
+    }
+
+    #[inline]
+    fn end(self) -> Result<()> {
+        SerializeSeq::end(self)
     }
 }
 
@@ -179,6 +206,12 @@ mod tests {
         for seed in 0..5000 {
             assert_same_as_serde_json(&random_value(&mut Rng::new(seed)));
         }
+    }
+
+    #[test]
+    fn tuples_options_and_characters_are_written_as_by_serde_json() {
+        assert_same_as_serde_json(&[('r', 1, None), ('"', 2, Some((-3, "a,"))), ('é', 0, None)]);
+        assert_same_as_serde_json(&([0_u8; 0], [[',']], Some(Some(u128::MAX))));
     }
 
     #[test]
