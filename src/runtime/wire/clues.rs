@@ -20,6 +20,8 @@ pub(super) const MISSPELLING: char = '\0';
 pub(super) struct Clues {
     /// Whether an error was raised that a key of the protocol may have caused.
     pub has_failed: bool,
+    /// Whether a struct has missed a field, which no additional key can have caused.
+    pub lacks_field: bool,
     /// The name of a field that a struct has refused to read twice.
     pub duplicate: Option<&'static str>,
     /// Whether a map has refused the key [`NOT_TEXT`].
@@ -31,8 +33,14 @@ pub(super) struct Clues {
 }
 
 impl Clues {
-    const NONE: Self =
-        Self { has_failed: false, duplicate: None, has_map: false, has_variant: false, needs_content: false };
+    const NONE: Self = Self {
+        has_failed: false,
+        lacks_field: false,
+        duplicate: None,
+        has_map: false,
+        has_variant: false,
+        needs_content: false,
+    };
 }
 
 thread_local! {
@@ -44,7 +52,14 @@ pub(super) fn take() -> Clues {
     CLUES.replace(Clues::NONE)
 }
 
+/// Returns [`Clues::has_failed`], and keeps the record.
+#[inline]
+pub(super) fn has_failed() -> bool {
+    CLUES.get().has_failed
+}
+
 /// Clears the record.
+#[inline]
 pub(super) fn clear() {
     CLUES.set(Clues::NONE);
 }

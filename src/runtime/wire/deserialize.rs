@@ -45,6 +45,7 @@ fn too_long(len: usize, expected: usize) -> Malformed {
 impl<'a> de::Deserializer<'a> for Json<'a> {
     type Error = Malformed;
 
+    #[inline]
     fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Malformed> {
         match self.head() {
             Node::String(text) => visitor.visit_borrowed_str(text),

@@ -9,7 +9,14 @@ use super::quote::{ErrorText, Quote};
 
 /// The error for a JSON value that does not match the expected type.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Malformed(Box<str>, Option<Box<UnknownVariant>>);
+pub struct Malformed(Box<Details>);
+
+/// The content of a [`Malformed`]. It is boxed, so that most results fit in registers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Details {
+    text: String,
+    variant: Option<UnknownVariant>,
+}
 
 /// A variant that the expected type does not have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,7 +29,7 @@ impl Malformed {
     /// Creates an error, and records the failure in the [`clues`].
     fn new(text: String) -> Self {
         clues::record(|clues| clues.has_failed = true);
-        Self(text.into(), None)
+        Self(Box::new(Details { text, variant: None }))
     }
 
     /// Returns the error for a visitor that reads a map out of order.
@@ -33,13 +40,13 @@ impl Malformed {
 
     /// Returns the unknown variant that caused the error, if one did.
     pub(super) fn variant(&self) -> Option<&UnknownVariant> {
-        self.1.as_deref()
+        self.0.variant.as_ref()
     }
 }
 
 impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.0.text)
     }
 }
 
@@ -80,11 +87,16 @@ impl de::Error for Malformed {
         });
 
         let text = format!("unknown variant {}, expected one of {known:?}", Quote::of(name));
-        Self(text.into(), Some(Box::new(UnknownVariant { name: name.to_owned(), known })))
+        Self(Box::new(Details { text, variant: Some(UnknownVariant { name: name.to_owned(), known }) }))
     }
 
     fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
         Self::new(format!("unknown field {}, expected one of {expected:?}", Quote::of(field)))
+    }
+
+    fn missing_field(field: &'static str) -> Self {
+        clues::record(|clues| clues.lacks_field = true);
+        Self(Box::new(Details { text: format!("missing field `{field}`"), variant: None }))
     }
 
     // Also records the field in the clues, because an ID is shown twice to find out whether a struct declares it.

@@ -2,14 +2,12 @@
 //!
 //! Tagged enums, untagged enums and structs with `flatten` copy the whole body before they look at it. Such a type must
 //! get `msg_id` and `in_reply_to` if it declares them, but a map inside it must not collect them. The first attempt
-//! therefore *probes* each ID:
+//! therefore adds the key [`NOT_TEXT`] to the body. A struct ignores that key, and a map raises an error.
 //!
-//! * The ID is shown twice. A struct that declares the ID raises `duplicate_field`.
-//! * The body gets the key [`NOT_TEXT`]. A struct ignores that key, and a map raises an error.
-//!
-//! Most types raise nothing, which proves that they have ignored the IDs, and so one attempt is enough. Any other type
-//! is decoded again with only the IDs that it declares. The variants of an untagged enum share one copy of the body,
-//! and so do the `flatten` fields of a struct. An ID that one of them has asked for therefore reaches the others too.
+//! Most types raise nothing, which proves that they have no such map, and so one attempt is enough. For any other type,
+//! each ID is then *probed*: it is shown twice, so that a struct that declares it raises `duplicate_field`. The type is
+//! finally decoded with only the IDs that it declares. The variants of an untagged enum share one copy of the body, and
+//! so do the `flatten` fields of a struct. An ID that one of them has asked for therefore reaches the others too.
 
 use std::cell::Cell;
 
@@ -24,11 +22,16 @@ use super::malformed::Malformed;
 /// The value of a probe, which fits every type of integer.
 const PROBE_VALUE: Json<'static> = Json::of(&[Node::Static(StaticNode::U64(1))]);
 
+/// The number of entries for which the copy of a body has room, with its probes.
+const USUAL_ENTRIES: usize = 8;
+
 /// How an ID is shown to a type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Show {
     Never,
     Once,
+    /// Once, in a body that also has the key [`NOT_TEXT`].
+    Guarded,
     Twice,
     /// Twice, in a body that also has the key [`NOT_TEXT`].
     Probe,
@@ -39,8 +42,12 @@ impl Show {
         matches!(self, Self::Twice | Self::Probe)
     }
 
-    fn without_map_probe(self) -> Self {
-        if self == Self::Probe { Self::Twice } else { self }
+    const fn has_map_probe(self) -> bool {
+        matches!(self, Self::Guarded | Self::Probe)
+    }
+
+    const fn without_map_probe(self) -> Self {
+        if self.has_map_probe() { Self::Twice } else { self }
     }
 }
 
@@ -96,13 +103,13 @@ impl<'k> Attempt<'k> {
 /// body, so the deserializer notes that in the cells of the [`Attempt`] while `attempt` runs.
 #[inline]
 pub(super) fn decode<T>(kind: &str, attempt: impl Fn(&Attempt<'_>) -> Result<T, Malformed>) -> Result<T, Malformed> {
-    let first = Attempt::new(Form::Flat, [Show::Probe; IDS.len()]);
+    let first = Attempt::new(Form::Flat, [Show::Guarded; IDS.len()]);
     let result = attempt(&first);
 
     // Neither a type that names its fields nor a plain map gets any probes, so their results are final.
     let names_its_fields = !first.has_asked_for_whole_body.get();
     let is_decoded_as_map = first.is_map.get() && result.is_ok();
-    if names_its_fields || is_decoded_as_map {
+    if names_its_fields || is_decoded_as_map || !clues::has_failed() {
         return result;
     }
     follow_clues(kind, result, &attempt)
@@ -114,14 +121,17 @@ type Decoder<'d, T> = &'d dyn Fn(&Attempt<'_>) -> Result<T, Malformed>;
 /// Decodes a body again until no probe can have changed the result. `result` is that of the first attempt.
 ///
 /// The errors that `T` raises in one attempt, the *clues*, decide how the next attempt presents the body.
+#[cold]
 fn follow_clues<T>(kind: &str, mut result: Result<T, Malformed>, decode: Decoder<'_, T>) -> Result<T, Malformed> {
     let mut form = Form::Flat;
-    let mut ids = [Show::Probe; IDS.len()];
+    let mut ids = [Show::Guarded; IDS.len()];
     let mut clues = clues::take();
-    while clues.has_failed {
-        if clues.has_map && ids.contains(&Show::Probe) {
+    while clues.has_failed || clues.lacks_field {
+        if clues.has_map && ids.into_iter().any(Show::has_map_probe) {
             // A map's error may have kept other parts of `T` from seeing the IDs, so stop probing for maps.
             ids = ids.map(Show::without_map_probe);
+        } else if ids.contains(&Show::Guarded) {
+            ids = [Show::Probe; IDS.len()];
         } else if let Some(index) = newly_declared_id(clues, ids) {
             // `T` has a field for this ID, so the ID needs no further probe.
             ids[index] = Show::Once;
@@ -196,6 +206,7 @@ struct Shown<'s, 'a> {
 
 impl Shown<'_, '_> {
     /// Returns how often a key is shown. In the form of a variant, `type` has already served as the variant's name.
+    #[inline]
     fn how_to_show(&self, key: &str) -> Show {
         match IDS.iter().position(|id| *id == key) {
             Some(id_index) => self.attempt.ids[id_index],
@@ -209,6 +220,7 @@ impl<'a> de::MapAccess<'a> for Shown<'_, 'a> {
     type Error = Malformed;
 
     /// Yields the body's keys, each probed ID twice in a row, and finally the key [`NOT_TEXT`], which a map refuses.
+    #[inline]
     fn next_key_seed<K: DeserializeSeed<'a>>(&mut self, seed: K) -> Result<Option<K::Value>, Malformed> {
         let is_map = &self.attempt.is_map;
 
@@ -226,9 +238,9 @@ impl<'a> de::MapAccess<'a> for Shown<'_, 'a> {
             // Reading the key reveals whether the type is itself a map, which gets no probes.
             let key = seed.deserialize(Key { name, is_map })?;
             self.value = value;
+            self.is_map_probe_due |= show.has_map_probe() && !is_map.get();
             if show.is_repeated() && !is_map.get() {
                 self.repeated = Some((name, value));
-                self.is_map_probe_due |= show == Show::Probe;
                 // A field that is too narrow for the ID would fail before it saw the duplicate.
                 if value.as_i64().is_some() {
                     self.value = PROBE_VALUE;
@@ -245,16 +257,15 @@ impl<'a> de::MapAccess<'a> for Shown<'_, 'a> {
         seed.deserialize(BorrowedBytesDeserializer::new(NOT_TEXT)).map(Some)
     }
 
+    #[inline]
     fn next_value_seed<V: DeserializeSeed<'a>>(&mut self, seed: V) -> Result<V::Value, Malformed> {
         let value = std::mem::replace(&mut self.value, PROBE_VALUE);
         seed.deserialize(value)
     }
 
-    /// Includes room for the probes, so that a copy of the body does not have to grow.
+    /// Returns an upper bound for a usual body, so that a copy of it does not have to grow.
     fn size_hint(&self) -> Option<usize> {
-        /// A body usually has one ID, which is repeated, and it gets the key [`NOT_TEXT`].
-        const USUAL_PROBES: usize = 2;
-        Some(self.entries.clone().count() + USUAL_PROBES)
+        Some(USUAL_ENTRIES)
     }
 }
 
