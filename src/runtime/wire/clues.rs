@@ -18,10 +18,10 @@ pub(super) const MISSPELLING: char = '\0';
 #[derive(Debug, Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "the clues are independent of each other")]
 pub(super) struct Clues {
-    /// Whether an error was raised that a key of the protocol may have caused.
+    /// Whether an error other than a mismatch was raised, which a key of the protocol may have caused.
     pub has_failed: bool,
-    /// Whether a struct has missed a field, which no additional key can have caused.
-    pub lacks_field: bool,
+    /// Whether a field was missing, or a value had another type than expected.
+    pub has_mismatch: bool,
     /// The name of a field that a struct has refused to read twice.
     pub duplicate: Option<&'static str>,
     /// Whether a map has refused the key [`NOT_TEXT`].
@@ -35,7 +35,7 @@ pub(super) struct Clues {
 impl Clues {
     const NONE: Self = Self {
         has_failed: false,
-        lacks_field: false,
+        has_mismatch: false,
         duplicate: None,
         has_map: false,
         has_variant: false,
@@ -52,10 +52,10 @@ pub(super) fn take() -> Clues {
     CLUES.replace(Clues::NONE)
 }
 
-/// Returns [`Clues::has_failed`], and keeps the record.
+/// Returns the record, and keeps it.
 #[inline]
-pub(super) fn has_failed() -> bool {
-    CLUES.get().has_failed
+pub(super) fn peek() -> Clues {
+    CLUES.get()
 }
 
 /// Clears the record.

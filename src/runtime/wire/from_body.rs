@@ -20,7 +20,8 @@ use crate::logging as log;
 /// itself a map, such as `serde_json::Value`, which gets the whole body.
 ///
 /// Once one `untagged` variant or `flatten` field has asked for `msg_id`, a map in another one gets it too. In an enum
-/// without a tag, a variant with a `flatten` field never gets it.
+/// without a tag, a variant with a `flatten` field never gets it. A `flatten` map needs keys that are text: one whose
+/// keys accept any bytes gets an extra entry.
 ///
 /// In a received message, `-0` is the integer 0, and a duplicate key has its last value or is rejected. A sent variant
 /// that holds `Value::Null` arrives with `{}`. As in `serde_json`, NaN and infinity are sent as `null`.

@@ -32,6 +32,20 @@ impl Malformed {
         Self(Box::new(Details { text, variant: None }))
     }
 
+    /// Creates the error for a value that does not fit, and records it in the [`clues`]. A type that refuses a whole
+    /// object, a name or a key may have done so because of the protocol's keys, so that is a failure.
+    fn unexpected(found: Unexpected<'_>, text: String) -> Self {
+        if matches!(found, Unexpected::Map | Unexpected::UnitVariant | Unexpected::Bytes(_)) {
+            return Self::new(text);
+        }
+        Self::mismatch(text)
+    }
+
+    fn mismatch(text: String) -> Self {
+        clues::record(|clues| clues.has_mismatch = true);
+        Self(Box::new(Details { text, variant: None }))
+    }
+
     /// Returns the error for a visitor that reads a map out of order.
     #[cold]
     pub(super) fn no_key() -> Self {
@@ -64,13 +78,13 @@ impl de::Error for Malformed {
             clues.needs_content |= found == Unexpected::UnitVariant;
             clues.has_map |= found == Unexpected::Bytes(NOT_TEXT);
         });
-        Self::new(format!("invalid type: {}, expected {expected}", Found(found)))
+        Self::unexpected(found, format!("invalid type: {}, expected {expected}", Found(found)))
     }
 
     // Also records whether a map has refused the key `NOT_TEXT`, which some types of key do with this error.
     fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
         clues::record(|clues| clues.has_map |= found == Unexpected::Bytes(NOT_TEXT));
-        Self::new(format!("invalid value: {}, expected {expected}", Found(found)))
+        Self::unexpected(found, format!("invalid value: {}, expected {expected}", Found(found)))
     }
 
     // Keeps the name in the error, so that an unknown message type can be told from a malformed body. Also records
@@ -95,8 +109,7 @@ impl de::Error for Malformed {
     }
 
     fn missing_field(field: &'static str) -> Self {
-        clues::record(|clues| clues.lacks_field = true);
-        Self(Box::new(Details { text: format!("missing field `{field}`"), variant: None }))
+        Self::mismatch(format!("missing field `{field}`"))
     }
 
     // Also records the field in the clues, because an ID is shown twice to find out whether a struct declares it.

@@ -4,10 +4,10 @@
 //! get `msg_id` and `in_reply_to` if it declares them, but a map inside it must not collect them. The first attempt
 //! therefore adds the key [`NOT_TEXT`] to the body. A struct ignores that key, and a map raises an error.
 //!
-//! Most types raise nothing, which proves that they have no such map, and so one attempt is enough. For any other type,
-//! each ID is then *probed*: it is shown twice, so that a struct that declares it raises `duplicate_field`. The type is
-//! finally decoded with only the IDs that it declares. The variants of an untagged enum share one copy of the body, and
-//! so do the `flatten` fields of a struct. An ID that one of them has asked for therefore reaches the others too.
+//! Most types accept that key, and so one attempt is enough. For any other type, each ID is then *probed*: it is shown
+//! twice, so that a struct that declares it raises `duplicate_field`. The type is finally decoded with only the IDs
+//! that it declares. The variants of an untagged enum share one copy of the body, and so do the `flatten` fields of a
+//! struct. An ID that one of them has asked for therefore reaches the others too.
 
 use std::cell::Cell;
 
@@ -30,7 +30,7 @@ const USUAL_ENTRIES: usize = 8;
 enum Show {
     Never,
     Once,
-    /// Once, in a body that also has the key [`NOT_TEXT`].
+    /// Once, after the key [`NOT_TEXT`].
     Guarded,
     Twice,
     /// Twice, in a body that also has the key [`NOT_TEXT`].
@@ -72,12 +72,20 @@ pub(super) struct Attempt<'k> {
     has_asked_for_whole_body: Cell<bool>,
     /// Whether the type is itself a map, such as `serde_json::Value`. Such a type gets the whole body.
     is_map: Cell<bool>,
+    /// Whether the type has read an ID before the key [`NOT_TEXT`].
+    has_unguarded_id: Cell<bool>,
 }
 
 impl<'k> Attempt<'k> {
     #[inline]
     const fn new(form: Form<'k>, ids: [Show; 2]) -> Self {
-        Self { form, ids, has_asked_for_whole_body: Cell::new(false), is_map: Cell::new(false) }
+        Self {
+            form,
+            ids,
+            has_asked_for_whole_body: Cell::new(false),
+            is_map: Cell::new(false),
+            has_unguarded_id: Cell::new(false),
+        }
     }
 
     /// Shows a body to a visitor in this attempt's form. The clues then describe only this attempt.
@@ -90,7 +98,7 @@ impl<'k> Attempt<'k> {
         self.has_asked_for_whole_body.set(true);
         clues::clear();
 
-        let shown = Shown { attempt: self, entries, value: PROBE_VALUE, repeated: None, is_map_probe_due: false };
+        let shown = Shown { attempt: self, entries, value: PROBE_VALUE, repeated: None, guard: Guard::TooEarly };
         match self.form {
             Form::Flat => visitor.visit_map(shown),
             Form::Variant => visitor.visit_map(Variant { name: kind, content: Some(shown) }),
@@ -109,7 +117,15 @@ pub(super) fn decode<T>(kind: &str, attempt: impl Fn(&Attempt<'_>) -> Result<T, 
     // Neither a type that names its fields nor a plain map gets any probes, so their results are final.
     let names_its_fields = !first.has_asked_for_whole_body.get();
     let is_decoded_as_map = first.is_map.get() && result.is_ok();
-    if names_its_fields || is_decoded_as_map || !clues::has_failed() {
+    if names_its_fields || is_decoded_as_map {
+        return result;
+    }
+
+    // An untagged enum discards the mismatches of its variants. A map cannot have raised one for an ID, if it had to
+    // refuse the key `NOT_TEXT` first.
+    let Clues { has_failed, has_mismatch, .. } = clues::peek();
+    let are_mismatches_harmless = result.is_ok() && !first.has_unguarded_id.get();
+    if !has_failed && (!has_mismatch || are_mismatches_harmless) {
         return result;
     }
     follow_clues(kind, result, &attempt)
@@ -126,11 +142,12 @@ fn follow_clues<T>(kind: &str, mut result: Result<T, Malformed>, decode: Decoder
     let mut form = Form::Flat;
     let mut ids = [Show::Guarded; IDS.len()];
     let mut clues = clues::take();
-    while clues.has_failed || clues.lacks_field {
+    while clues.has_failed || clues.has_mismatch {
         if clues.has_map && ids.into_iter().any(Show::has_map_probe) {
             // A map's error may have kept other parts of `T` from seeing the IDs, so stop probing for maps.
             ids = ids.map(Show::without_map_probe);
         } else if ids.contains(&Show::Guarded) {
+            // The first attempt has shown each ID only once, which does not tell whether `T` declares it.
             ids = [Show::Probe; IDS.len()];
         } else if let Some(index) = newly_declared_id(clues, ids) {
             // `T` has a field for this ID, so the ID needs no further probe.
@@ -200,11 +217,48 @@ struct Shown<'s, 'a> {
     value: Json<'a>,
     /// An ID that is about to be shown for the second time.
     repeated: Option<(&'a str, Json<'a>)>,
-    /// Whether [`NOT_TEXT`] has yet to be shown.
-    is_map_probe_due: bool,
+    guard: Guard,
 }
 
-impl Shown<'_, '_> {
+/// When the key [`NOT_TEXT`] is shown.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Guard {
+    /// Not yet, because only the first key reveals whether the type is itself a map, which gets no probes.
+    TooEarly,
+    /// Before the next [guarded](Show::Guarded) ID.
+    BeforeId,
+    /// After the body's own keys.
+    Last,
+    /// Not at all, or not again.
+    Never,
+}
+
+impl<'a> Shown<'_, 'a> {
+    #[inline]
+    fn show_guard<K: DeserializeSeed<'a>>(&mut self, seed: K) -> Result<Option<K::Value>, Malformed> {
+        self.guard = Guard::Never;
+        seed.deserialize(BorrowedBytesDeserializer::new(NOT_TEXT)).map(Some)
+    }
+
+    /// Plans the probes that follow the key `name`, which has just been shown.
+    #[inline]
+    fn plan_probes(&mut self, name: &'a str, show: Show) {
+        if show.has_map_probe() && self.guard != Guard::Never {
+            self.attempt.has_unguarded_id.set(true);
+            self.guard = Guard::Last;
+        } else if self.guard == Guard::TooEarly {
+            self.guard = Guard::BeforeId;
+        }
+
+        if show.is_repeated() {
+            self.repeated = Some((name, self.value));
+            // A field that is too narrow for the ID would fail before it saw the duplicate.
+            if self.value.as_i64().is_some() {
+                self.value = PROBE_VALUE;
+            }
+        }
+    }
+
     /// Returns how often a key is shown. In the form of a variant, `type` has already served as the variant's name.
     #[inline]
     fn how_to_show(&self, key: &str) -> Show {
@@ -219,7 +273,7 @@ impl Shown<'_, '_> {
 impl<'a> de::MapAccess<'a> for Shown<'_, 'a> {
     type Error = Malformed;
 
-    /// Yields the body's keys, each probed ID twice in a row, and finally the key [`NOT_TEXT`], which a map refuses.
+    /// Yields the body's keys, each probed ID twice in a row, and the key [`NOT_TEXT`], which a map refuses.
     #[inline]
     fn next_key_seed<K: DeserializeSeed<'a>>(&mut self, seed: K) -> Result<Option<K::Value>, Malformed> {
         let is_map = &self.attempt.is_map;
@@ -230,31 +284,29 @@ impl<'a> de::MapAccess<'a> for Shown<'_, 'a> {
             return seed.deserialize(Key { name, is_map }).map(Some);
         }
 
-        while let Some((name, value)) = self.entries.next() {
+        let mut rest = self.entries.clone();
+        while let Some((name, value)) = rest.next() {
             let show = self.how_to_show(name);
+            if show == Show::Guarded && self.guard == Guard::BeforeId {
+                return self.show_guard(seed);
+            }
+            self.entries = rest.clone();
             if show == Show::Never {
                 continue;
             }
-            // Reading the key reveals whether the type is itself a map, which gets no probes.
+
             let key = seed.deserialize(Key { name, is_map })?;
             self.value = value;
-            self.is_map_probe_due |= show.has_map_probe() && !is_map.get();
-            if show.is_repeated() && !is_map.get() {
-                self.repeated = Some((name, value));
-                // A field that is too narrow for the ID would fail before it saw the duplicate.
-                if value.as_i64().is_some() {
-                    self.value = PROBE_VALUE;
-                }
+            if is_map.get() {
+                self.guard = Guard::Never;
+            } else {
+                self.plan_probes(name, show);
             }
             return Ok(Some(key));
         }
 
         // The body's own keys have ended.
-        if !self.is_map_probe_due {
-            return Ok(None);
-        }
-        self.is_map_probe_due = false;
-        seed.deserialize(BorrowedBytesDeserializer::new(NOT_TEXT)).map(Some)
+        if self.guard == Guard::Last { self.show_guard(seed) } else { Ok(None) }
     }
 
     #[inline]

@@ -1,5 +1,6 @@
 //! Tests the names that belong to the protocol: `type`, `msg_id` and `in_reply_to`.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -71,6 +72,52 @@ fn a_tagged_variant_gets_exactly_the_ids_that_it_declares() {
     }
     assert_eq!(body(r#"{"type":"optional"}"#), Ok(Tagged::Optional { msg_id: None, in_reply_to: None }));
     assert!(body::<Tagged>(&tagged("narrow")).is_err_and(|why| why.contains("300")));
+}
+
+#[test]
+fn an_untagged_map_does_not_fail_on_an_id_wherever_that_stands() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(untagged)]
+    enum Union {
+        Names(BTreeMap<String, String>),
+        Other {},
+    }
+
+    let names = BTreeMap::from([("type", "a"), ("key", "b")].map(|(key, value)| (key.to_owned(), value.to_owned())));
+    for entries in [
+        r#""msg_id":9,"type":"a","key":"b""#,
+        r#""type":"a","msg_id":9,"key":"b""#,
+        r#""type":"a","key":"b","in_reply_to":8,"msg_id":9"#,
+    ] {
+        assert_eq!(body(&format!("{{{entries}}}")), Ok(Union::Names(names.clone())), "{entries}");
+    }
+}
+
+#[test]
+fn a_tagged_enum_is_decoded_once_even_if_it_declares_an_id_and_has_an_untagged_field() {
+    thread_local!(static ATTEMPTS: Cell<u32> = const { Cell::new(0) });
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(untagged)]
+    enum Scalar {
+        Number(u64),
+        Text(String),
+    }
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(tag = "type", rename_all = "snake_case")]
+    enum Request {
+        Write { value: Scalar, msg_id: u64 },
+    }
+    struct Counted(Request);
+    impl<'a> Deserialize<'a> for Counted {
+        fn deserialize<D: de::Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+            ATTEMPTS.set(ATTEMPTS.get() + 1);
+            Request::deserialize(deserializer).map(Self)
+        }
+    }
+
+    let request = body(r#"{"value":"a","type":"write","msg_id":9}"#).map(|Counted(request)| request);
+    assert_eq!(request, Ok(Request::Write { value: Scalar::Text("a".to_owned()), msg_id: 9 }));
+    assert_eq!(ATTEMPTS.get(), 1);
 }
 
 #[test]
