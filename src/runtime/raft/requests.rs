@@ -34,7 +34,7 @@ pub(super) const NO_READ: u64 = 0;
 
 /// Whether a request may change the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RequestKind {
+pub(crate) enum RequestKind {
     /// A command that is appended to the log, and applied on every node.
     Command,
     /// A read-only command, which only the client's node executes.
