@@ -2,16 +2,20 @@
 //!
 //! A task outlives the handler that polls it, so it cannot hold a reference to the outbox. The core moves to the task
 //! instead, and back after the poll.
+//!
+//! Two things happen outside a poll. The future of a call can be dropped at any time, so it is only noted for the node
+//! to cancel later. And the destructors of tasks run when the node is dropped, so they get a core that nobody reads.
 
 use std::cell::{RefCell, RefMut};
+use std::sync::Arc;
 
-use super::{Core, Outbox};
+use super::{Core, Names, Outbox};
 use crate::node::Node;
 
 /// The place in which tasks find the core of their node's outbox.
 pub(crate) struct Borrower<T, C>(RefCell<Option<Box<Core<T, C>>>>);
 
-impl<T, C> Borrower<T, C> {
+impl<T: Copy, C: Copy> Borrower<T, C> {
     pub(crate) const fn new() -> Self {
         Self(RefCell::new(None))
     }
@@ -22,9 +26,11 @@ impl<T, C> Borrower<T, C> {
         RefMut::map(self.0.borrow_mut(), |core| core.as_deref_mut().expect("only a running task may use its context"))
     }
 
-    /// Gives the borrower a core for good.
-    pub(crate) fn keep(&self, core: Core<T, C>) {
-        self.0.replace(Some(Box::new(core)));
+    /// Gives the borrower a core of its own, whose messages are never written.
+    pub(crate) fn detach(&self, names: Names) {
+        let mut core = Box::new(Core::new(0, 0, None));
+        core.output.names = Arc::new(names);
+        self.0.replace(Some(core));
     }
 }
 

@@ -21,6 +21,10 @@ fn with_spaces(line: &str) -> String {
     line.replace(',', ", ").replace(':', ": ")
 }
 
+fn without_id(line: &str) -> String {
+    line.replace(r#""id":0,"#, "").replace(r#""id": 0, "#, "")
+}
+
 /// Returns a line with this body in each form that has a frame.
 fn in_all_forms(body: &str) -> [String; 4] {
     let (usual, sorted) = (with_body(body), with_sorted_keys(body));
@@ -45,7 +49,7 @@ fn the_parser_gets_only_the_payload_of_a_usual_body_in_any_form() {
         (r#"{"type":"read","msg_id":3}"#, ""),
         (r#"{"in_reply_to":3,"type":"cas_ok"}"#, ""),
     ] {
-        for line in in_all_forms(body).into_iter().flat_map(|line| [line.replace(r#""id":0,"#, ""), line]) {
+        for line in in_all_forms(body).into_iter().flat_map(|line| [without_id(&line), line]) {
             let frame = frame_of(&line).expect("the line has a frame");
             assert_eq!(line[frame.payload].replace(' ', ""), expected, "{line}");
 
@@ -54,6 +58,11 @@ fn the_parser_gets_only_the_payload_of_a_usual_body_in_any_form() {
             assert!(!reader.has_left_fast_path(), "{line}");
         }
     }
+}
+
+#[test]
+fn a_long_body_has_a_frame_too() {
+    assert!(frame_of(&with_body(&format!(r#"{{"text":"{}"}}"#, "x".repeat(100_000)))).is_some());
 }
 
 #[test]
