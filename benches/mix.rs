@@ -77,7 +77,8 @@ impl Mix {
     pub(crate) fn init(&self) -> String {
         let me = self.node();
         let ids = (0..NODES).map(|node| format!("n{node}")).collect::<Vec<_>>();
-        self.message(1, "c2", &format!(r#""type":"init","node_id":"n{me}","node_ids":{ids:?},"msg_id":1"#))
+        // A node ignores requests whose `id` is lower than that of its `init`.
+        self.message(0, "c2", &format!(r#""type":"init","node_id":"n{me}","node_ids":{ids:?},"msg_id":1"#))
     }
 
     /// Returns a gossip message that asks for an immediate reply.

@@ -22,9 +22,9 @@ pub(crate) const MESSAGE_IDS: std::ops::Range<u64> = 1_000..9_000;
 /// The number of messages in a batch.
 pub(crate) const BATCH: u64 = MESSAGE_IDS.end - MESSAGE_IDS.start;
 
-/// The `init` message sent to every node.
+/// The `init` message sent to every node. Its `id` is 0, because a node ignores requests with a lower `id`.
 pub(crate) const INIT: &str = concat!(
-    r#"{"id":1,"src":"c2","dest":"n0","body":{"type":"init","node_id":"n0","node_ids":["n0"],"msg_id":1}}"#,
+    r#"{"id":0,"src":"c2","dest":"n0","body":{"type":"init","node_id":"n0","node_ids":["n0"],"msg_id":1}}"#,
     "\n"
 );
 
