@@ -28,7 +28,7 @@ pub(crate) fn gloomers() -> PathBuf {
         return fs::canonicalize(path).expect("GLOOMERS is the path of a file");
     }
     let arguments = ["--package", "gossip-gloomers", "--bin", "gloomers"];
-    programs::build("../Cargo.toml", ".", "release", &arguments).join("gloomers")
+    programs::build("../Cargo.toml", ".", &arguments).join("gloomers")
 }
 
 /// Returns whether the benchmark's arguments select a case. Without any filter, they select all cases.

@@ -9,13 +9,13 @@ fn target() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("")
 }
 
-/// Builds a package with the given profile and arguments in a subfolder of [`target`]. Returns the folder that contains
-/// the binaries.
-pub(crate) fn build(manifest: &str, folder: &str, profile: &str, arguments: &[&str]) -> PathBuf {
+/// Builds a package in a subfolder of [`target`], with the `release` profile that the README teaches. Returns the
+/// folder that contains the binaries.
+pub(crate) fn build(manifest: &str, folder: &str, arguments: &[&str]) -> PathBuf {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join(manifest);
     let folder = target().join(folder);
     let built = Command::new(std::env::var_os("CARGO").as_deref().unwrap_or(OsStr::new("cargo")))
-        .args(["build", "--quiet", "--locked", "--profile", profile, "--manifest-path"])
+        .args(["build", "--quiet", "--locked", "--release", "--manifest-path"])
         .arg(&manifest)
         .arg("--target-dir")
         .arg(&folder)
@@ -23,7 +23,7 @@ pub(crate) fn build(manifest: &str, folder: &str, profile: &str, arguments: &[&s
         .status()
         .expect("cargo runs");
     assert!(built.success(), "failed to build {}: {built}", manifest.display());
-    folder.join(profile)
+    folder.join("release")
 }
 
 /// Returns the folder that the option `--nodes=FOLDER` names, whose programs are measured instead of ours.
@@ -34,16 +34,20 @@ pub(crate) fn given_folder() -> Option<PathBuf> {
     Some(root.expect("the repository has a lock file").join(folder))
 }
 
-/// Returns the path to one of our nodes, or to `examples/NAME`. Builds the node with the profile used for releases,
-/// unless a [folder is given](given_folder).
+/// Returns the path to one of our nodes, to `examples/NAME`, or to `interface-NAME` of `benches/interfaces`.
+/// Builds the program, unless a [folder is given](given_folder).
 pub(crate) fn node(name: &str) -> PathBuf {
     if let Some(folder) = given_folder() {
         return folder.join(name);
     }
-    let (kind, target) = match name.strip_prefix("examples/") {
-        Some(example) => ("--example", example),
-        None => ("--bin", name),
+    let mut arguments = if name.starts_with("interface-") {
+        vec!["--package", "interfaces"]
+    } else {
+        vec!["--package", "gossip-gloomers", "--no-default-features", "--features", "nodes"]
     };
-    let arguments = ["--package", "gossip-gloomers", "--no-default-features", "--features", "nodes", kind, target];
-    build("../Cargo.toml", ".", "dist", &arguments).join(name)
+    match name.strip_prefix("examples/") {
+        Some(example) => arguments.extend(["--example", example]),
+        None => arguments.extend(["--bin", name]),
+    }
+    build("../Cargo.toml", ".", &arguments).join(name)
 }

@@ -1,8 +1,5 @@
 //! Plays seq-kv for a counter. Every compare-and-set succeeds, so each add is three messages in and three out.
 
-/// The number of adds that are in progress at once.
-pub(crate) const CONCURRENT_ADDS: usize = 50;
-
 /// Returns the answer to a node's line, or `None` if the line is no call to seq-kv. Every read finds the same
 /// value, and every compare-and-set succeeds.
 pub(crate) fn answer(line: &str) -> Option<String> {

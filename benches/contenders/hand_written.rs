@@ -1,10 +1,9 @@
-//! The echo loop that an experienced Rust programmer would write by hand: one thread, borrowed fields, a reply that is
+//! The loop that an experienced Rust programmer would write by hand: one thread, borrowed fields, a reply that is
 //! assembled from pieces, and one write for each read. It has no timers, and exits on a bad line.
 
 #[path = "stdout.rs"]
 mod stdout;
 
-use std::borrow::Cow;
 use std::io;
 
 use serde::Deserialize;
@@ -12,23 +11,14 @@ use serde::Deserialize;
 const BUFFER: usize = 128 << 10;
 
 #[derive(Deserialize)]
-pub struct Request<'a> {
-    src: &'a str,
-    dest: &'a str,
-    body: Body<'a>,
+pub struct Message<'a, B> {
+    pub src: &'a str,
+    pub dest: &'a str,
+    pub body: B,
 }
 
-#[derive(Deserialize)]
-struct Body<'a> {
-    #[serde(rename = "type")]
-    kind: &'a str,
-    msg_id: u64,
-    #[serde(borrow, default)]
-    echo: Cow<'a, str>,
-}
-
-/// Replies to `init` and `echo` until stdin ends. `parse` is the JSON parser under comparison.
-pub fn serve(parse: impl Fn(&[u8]) -> io::Result<Request<'_>>) -> io::Result<()> {
+/// Calls `handle` with each line and the output buffer, until stdin ends.
+pub fn serve(mut handle: impl FnMut(&[u8], &mut Vec<u8>) -> io::Result<()>) -> io::Result<()> {
     let mut input = vec![0; BUFFER];
     let mut end = 0;
     let mut output = Vec::new();
@@ -41,8 +31,7 @@ pub fn serve(parse: impl Fn(&[u8]) -> io::Result<Request<'_>>) -> io::Result<()>
 
         let mut start = 0;
         while let Some(line_length) = memchr::memchr(b'\n', &input[start..end]) {
-            let request = parse(&input[start..start + line_length])?;
-            reply(&request, &mut output)?;
+            handle(&input[start..start + line_length], &mut output)?;
             start += line_length + 1;
         }
         // Keep an incomplete line for the next read.
@@ -54,19 +43,19 @@ pub fn serve(parse: impl Fn(&[u8]) -> io::Result<Request<'_>>) -> io::Result<()>
     }
 }
 
-fn reply(request: &Request<'_>, output: &mut Vec<u8>) -> io::Result<()> {
-    output.extend_from_slice(br#"{"src":""#);
-    output.extend_from_slice(request.dest.as_bytes());
-    output.extend_from_slice(br#"","dest":""#);
-    output.extend_from_slice(request.src.as_bytes());
-    output.extend_from_slice(br#"","body":{"in_reply_to":"#);
-    output.extend_from_slice(itoa::Buffer::new().format(request.body.msg_id).as_bytes());
-    if request.body.kind == "init" {
-        output.extend_from_slice(br#","type":"init_ok""#);
-    } else {
-        output.extend_from_slice(br#","type":"echo_ok","echo":"#);
-        serde_json::to_writer(&mut *output, &request.body.echo)?;
-    }
-    output.extend_from_slice(b"}}\n");
-    Ok(())
+/// Writes a message up to the start of its body. The names are not escaped.
+#[inline]
+pub fn write_envelope(out: &mut Vec<u8>, src: &str, dest: &str) {
+    out.extend_from_slice(br#"{"src":""#);
+    out.extend_from_slice(src.as_bytes());
+    out.extend_from_slice(br#"","dest":""#);
+    out.extend_from_slice(dest.as_bytes());
+    out.extend_from_slice(br#"","body":"#);
+}
+
+/// Writes the fixed text `before`, and then a number.
+#[inline]
+pub fn write_integer(out: &mut Vec<u8>, before: &str, number: impl itoa::Integer) {
+    out.extend_from_slice(before.as_bytes());
+    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }

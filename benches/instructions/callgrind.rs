@@ -6,7 +6,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 
-use crate::seq_kv::{self, CONCURRENT_ADDS};
+use crate::seq_kv;
+
+/// The number of adds that are in progress at once with [`Feed::WithSeqKv`].
+const CONCURRENT_ADDS: usize = 50;
 
 /// How a program receives its input.
 #[derive(Clone, Copy)]

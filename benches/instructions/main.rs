@@ -1,16 +1,15 @@
 //! Counts instructions per message with callgrind: `cargo bench --bench instructions [-- OPTION... WORD...]`.
 //!
-//! Each program is built with the `dist` profile, which releases also use, and is run on two inputs that differ by a
-//! known number of similar messages. The difference per message is the cost from `read` to `write`, including the
-//! runtime.
+//! Each program is built with the `release` profile, as in the README, and is run on two inputs that differ by a known
+//! number of similar messages. The difference per message is the cost from `read` to `write`, including the runtime.
 //!
 //! Only user-space instructions are counted. Counts vary by a few instructions between runs because hash keys and clock
 //! values vary. On a busy machine, more timers fire during a run, which can add several percent to the counters.
 //! The benchmark fails if a case exceeds its limit, and is skipped if valgrind is missing.
 //!
 //! `--nodes=FOLDER` measures the programs in that folder, such as those of another commit, and builds nothing. The
-//! limits describe the `dist` profile, so they are not applied to these programs. `--test` runs each case
-//! once without callgrind, and only checks the replies.
+//! limits describe our own build, so they are not applied to these programs. `--test` runs each case once
+//! without callgrind, and only checks the replies.
 
 mod callgrind;
 mod cases;

@@ -35,10 +35,11 @@ pub(crate) const NAMES: [&str; 8] =
 const READ_BUFFER_BYTES: usize = 128 << 10;
 
 /// A node to benchmark.
+#[derive(Clone)]
 pub(crate) struct Contender {
     pub(crate) name: &'static str,
     pub(crate) program: PathBuf,
-    arguments: &'static [&'static str],
+    argument: Option<&'static str>,
     /// Whether the program copies its input instead of replying.
     copies: bool,
 }
@@ -64,19 +65,19 @@ pub(crate) fn batch() -> String {
 }
 
 impl Contender {
-    /// Builds the echo node with one of the [`NAMES`].
+    /// Builds our echo node, or the example of `benches/contenders` that has this name.
     pub(crate) fn named(name: &'static str) -> Self {
         if name == "ours" {
             return Self::ours("echo");
         }
         let arguments = ["--package", "contenders", "--example", name];
-        let folder = programs::build("../contenders/Cargo.toml", "contenders", "release", &arguments);
-        Self { name, program: folder.join("examples").join(name), arguments: &[], copies: name == "copier" }
+        let folder = programs::build("../contenders/Cargo.toml", "contenders", &arguments);
+        Self { name, program: folder.join("examples").join(name), argument: None, copies: name == "copier" }
     }
 
     /// Builds our node for a workload.
     pub(crate) fn ours(workload: &str) -> Self {
-        Self { name: "ours", program: programs::node(workload), arguments: &[], copies: false }
+        Self { name: "ours", program: programs::node(workload), argument: None, copies: false }
     }
 
     /// Builds one of our examples.
@@ -89,14 +90,19 @@ impl Contender {
         Self { name, ..self }
     }
 
+    /// Sets the program's command-line argument.
+    pub(crate) fn with_argument(self, argument: &'static str) -> Self {
+        Self { argument: Some(argument), ..self }
+    }
+
     /// Builds the floor that waits for a timer as well as for input.
     pub(crate) fn floor_with_timer() -> Self {
-        Self { name: "floor with a timer", arguments: &["--timer"], ..Self::named("floor") }
+        Self::named("floor").with_argument("--timer").called("floor with a timer")
     }
 
     /// Builds the floor that holds each reply back for 50 ms.
     pub(crate) fn floor_with_delay() -> Self {
-        Self { arguments: &["--delay"], ..Self::named("floor") }
+        Self::named("floor").with_argument("--delay")
     }
 
     pub(crate) fn is_ours(&self) -> bool {
@@ -139,12 +145,12 @@ impl Contender {
 
     /// Starts the node with the given `init` message.
     pub(crate) fn start_with(&self, init: &str) -> Running {
-        Running::start(Command::new(&self.program).args(self.arguments), init)
+        Running::start(Command::new(&self.program).args(self.argument), init)
     }
 
     /// Starts the node under the command `wrapper`, such as valgrind.
     pub(crate) fn start_under(&self, mut wrapper: Command) -> Running {
-        Running::start(wrapper.arg(&self.program).args(self.arguments), INIT)
+        Running::start(wrapper.arg(&self.program).args(self.argument), INIT)
     }
 }
 
@@ -233,6 +239,11 @@ impl Running {
         let length = self.output.read_until(b'\n', &mut self.reply).expect("the node replies");
         assert!(length > 0, "the node has exited");
         &self.reply
+    }
+
+    /// Returns whether output has been read from the pipe, but not yet received.
+    pub(crate) fn has_buffered_output(&self) -> bool {
+        !self.output.buffer().is_empty()
     }
 
     /// Returns the line that was received last.

@@ -1,12 +1,11 @@
 //! Counts system calls, instructions and allocations with strace and valgrind. Each result is the count for a run with
-//! messages minus the count for a run with fewer or none.
+//! messages minus the count for a run without any.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use crate::contender::{BATCH, Contender, MESSAGE_IDS, Running, batch, check_one, echo, wait_for_start_up};
-use crate::counter;
 
 /// The number of round trips over which system calls are averaged.
 const ROUND_TRIPS: u64 = 1_000;
@@ -85,19 +84,6 @@ impl Tool {
         command
     }
 
-    /// Returns the count per add of a counter. Only the second turn counts, which leaves out the start of the node.
-    fn per_add(&self, contender: &Contender) -> Option<f64> {
-        let two_turns = self.count(contender, |node| {
-            counter::turn(node);
-            counter::turn(node);
-        })?;
-        let one_turn = self.count(contender, |node| {
-            counter::turn(node);
-        })?;
-        let second_turn = u32::try_from(two_turns.saturating_sub(one_turn)).expect("a turn is short");
-        Some(f64::from(second_turn) / f64::from(counter::ADDS))
-    }
-
     /// Returns the count per message when messages are sent in a batch.
     fn per_batched_message(&self, contender: &Contender) -> Option<f64> {
         let batch = batch();
@@ -122,16 +108,6 @@ pub(crate) fn instructions(contender: &Contender) -> Option<f64> {
 /// Returns the number of allocations per message.
 pub(crate) fn allocations(contender: &Contender) -> Option<f64> {
     ALLOCATIONS.per_batched_message(contender)
-}
-
-/// Returns the number of instructions per add of a counter.
-pub(crate) fn instructions_per_add(contender: &Contender) -> Option<f64> {
-    INSTRUCTIONS.per_add(contender)
-}
-
-/// Returns the number of allocations per add of a counter.
-pub(crate) fn allocations_per_add(contender: &Contender) -> Option<f64> {
-    ALLOCATIONS.per_add(contender)
 }
 
 /// Returns the number of system calls per message at full speed.

@@ -1,8 +1,8 @@
-//! Compares our nodes with other programs: `cargo bench --bench race [-- SUBJECT... ROUNDS --nodes=FOLDER]`.
+//! Compares our nodes with other programs: `cargo bench --bench race [-- SUBJECT... ROUNDS OPTION...]`.
 //!
 //! Each of the [`SUBJECTS`] prints one table, and all of them run if none is named. The contenders take turns, so that
 //! other load on the machine affects them equally. Every reply is checked. `--nodes=FOLDER` measures the programs in
-//! that folder instead of building ours.
+//! that folder instead of building ours, and `--row=WORD` selects rows of `interfaces` and `pauses`.
 
 #[allow(dead_code, unreachable_pub, reason = "the file is a module of a library")]
 #[path = "../../tests/support/bare_node.rs"]
@@ -10,12 +10,12 @@ mod bare_node;
 mod challenge;
 mod contender;
 mod counted;
-mod counter;
 mod fixed_rate;
 #[allow(dead_code, unreachable_pub, reason = "the file is a module of a library")]
 #[path = "../../tests/support/gossip_meta.rs"]
 mod gossip_meta;
 mod healing;
+mod interfaces;
 #[path = "../mix.rs"]
 mod mix;
 mod pauses;
@@ -43,9 +43,9 @@ const LONG_RUN_MESSAGES: u64 = 10_000_000;
 type Subject = (&'static str, fn(usize));
 
 const SUBJECTS: [Subject; 7] = [
+    ("interfaces", interfaces::compare),
     ("contenders", compare_contenders),
     ("floor", compare_with_floor),
-    ("counter", compare_counters),
     ("latency", fixed_rate::compare_latency),
     ("timers", fixed_rate::compare_timers),
     ("pauses", pauses::compare),
@@ -162,13 +162,10 @@ fn print_footprint(ours: &Contender, batch: &str) {
 /// Counts a contender's instructions, allocations and system calls, and formats them with its times as a table row.
 fn contender_row(racer: &Racer, our_rates: &[f64], same_core_us: Option<f64>) -> String {
     let Racer { contender, rates, round_trips, starts, .. } = racer;
-    // The turns of one round see a similar load, so their ratio is steadier than the ratio of the medians.
-    let ratios: Vec<_> = our_rates.iter().zip(rates).map(|(ours, theirs)| ours / theirs).collect();
-
     let cells = [
         contender.name.to_owned(),
         format!("{:.0}", median(rates)),
-        format!("{:.2}", median(&ratios)),
+        format!("{:.2}", median_ratio(our_rates, rates)),
         format!("{:.1} / {:.1}", micros(median(round_trips)), micros(quantile(round_trips, 0.99))),
         or_dash(same_core_us, 2),
         or_dash(counted::instructions(contender), 0),
@@ -213,22 +210,17 @@ fn comparison_cells(our_turns: &[Duration], floor_turns: &[Duration]) -> String 
     format!("{:.2} | {:.2} | {:.3}", micros(median(our_turns)), micros(median(floor_turns)), median(&ratios))
 }
 
-/// Prints the median throughput of each counter, and the cost of an add.
-#[expect(clippy::print_stdout, reason = "the table is the output of this program")]
-fn compare_counters(rounds: usize) {
-    let mut racers = counter::contenders().map(Racer::new);
-    for _ in 0..rounds {
-        for racer in &mut racers {
-            racer.rates.push(counter::turn(&mut racer.node));
-        }
-    }
+/// Returns whether the option `--row=WORD` selects a row. Without that option, every row is selected.
+fn is_row_selected(label: &str) -> bool {
+    let word = std::env::args().find_map(|option| option.strip_prefix("--row=").map(str::to_owned));
+    word.is_none_or(|word| label.contains(&word))
+}
 
-    println!("\n| counter on seq-kv | adds/s | instructions | allocations |\n|---|--:|--:|--:|");
-    for Racer { contender, rates, .. } in &racers {
-        let instructions = or_dash(counted::instructions_per_add(contender), 0);
-        let allocations = or_dash(counted::allocations_per_add(contender), 1);
-        println!("| {} | {:.0} | {instructions} | {allocations} |", contender.name, median(rates));
-    }
+/// Returns the median ratio between two contenders' results in the same turn or round. Both see a similar load, so this
+/// ratio is steadier than the ratio of the medians.
+fn median_ratio(dividends: &[f64], divisors: &[f64]) -> f64 {
+    let ratios: Vec<_> = dividends.iter().zip(divisors).map(|(dividend, divisor)| dividend / divisor).collect();
+    median(&ratios)
 }
 
 fn median<T: PartialOrd + Copy>(values: &[T]) -> T {

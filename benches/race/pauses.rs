@@ -5,8 +5,6 @@
 //! times on the same input, and a step counts with its lowest time. Work that a timer starts falls into another step in
 //! each run, so the table also shows the longest step of the run in which that step was shortest.
 
-use std::fs::File;
-use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
 use memchr::memmem;
@@ -14,7 +12,8 @@ use serde_json::Value;
 
 use crate::contender::{Contender, Running, from_client, wait_for_start_up};
 use crate::mix::{Mix, Role, VALUES_PER_CYCLE};
-use crate::{challenge, median, micros, or_dash, same_core};
+use crate::same_core::{self, cpu_clock};
+use crate::{challenge, is_row_selected, median, micros, or_dash};
 
 /// The number of writes in a step, which the node receives at once. Single writes would make a run ten times as long.
 const WRITES_PER_STEP: u64 = VALUES_PER_CYCLE;
@@ -116,19 +115,6 @@ struct Run {
     steps: Vec<Duration>,
     /// The peak memory at each of the [`SIZES`], in KiB.
     memory: Vec<Option<u32>>,
-}
-
-/// Returns a function that reads the CPU time of a single-threaded process, or `None` if this system does not report
-/// it. The time is exact while the process is not running, which holds if it shares a core with the caller.
-fn cpu_clock(process: u32) -> Option<impl Fn() -> Duration> {
-    let file = File::open(format!("/proc/{process}/schedstat")).ok()?;
-    Some(move || {
-        let mut buffer = [0; 64];
-        let length = file.read_at(&mut buffer, 0).expect("the process is alive");
-        let text = str::from_utf8(&buffer[..length]).expect("schedstat is text");
-        let (nanos, _) = text.split_once(' ').expect("schedstat has several fields");
-        Duration::from_nanos(nanos.parse().expect("the first field is the CPU time"))
-    })
 }
 
 /// Sends `input`, and waits for `replies` successful replies to the client. Plays the key-value services, for which
@@ -246,10 +232,9 @@ struct Series {
 
 /// Builds the programs of the rows that the option `--row=WORD` selects, or of all rows.
 fn selected_series() -> Vec<Series> {
-    let word = std::env::args().find_map(|option| option.strip_prefix("--row=").map(str::to_owned));
     let mut selected = Vec::new();
     for (label, program, input) in rows() {
-        if word.as_ref().is_none_or(|word| label.contains(word)) {
+        if is_row_selected(label) {
             let contender = if program == "floor" { Contender::named(program) } else { Contender::ours(program) };
             selected.push(Series { label, contender, input, runs: Vec::new() });
         }
@@ -260,8 +245,7 @@ fn selected_series() -> Vec<Series> {
 /// Prints the pauses and the memory of each node. The option `--row=WORD` selects the rows that contain the word.
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 pub(crate) fn compare(rounds: usize) {
-    let can_measure = same_core::pinned(|| cpu_clock(std::process::id())).flatten().is_some();
-    if !can_measure {
+    if !same_core::can_measure_cpu_time() {
         return println!("skipped: the pauses: needs cpu-affinity and schedstat");
     }
 

@@ -1,6 +1,8 @@
 //! Times requests with the driver and the node pinned to one core. Between two cores, most of a round trip is spent
 //! waking the other core, which hides the cost of the node.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
 use std::thread;
 use std::time::Duration;
 
@@ -22,7 +24,7 @@ const TURNS: usize = 10;
 
 /// The number of processes of each node, which take its turns in rotation. A process's speed varies with its random
 /// address layout.
-const PROCESSES: usize = 5;
+pub(crate) const PROCESSES: usize = 5;
 
 /// The requests to time.
 #[derive(Clone, Copy)]
@@ -112,6 +114,24 @@ pub(crate) fn turns(load: Load, contenders: &[&Contender], rounds: usize) -> Opt
         }
         times
     })
+}
+
+/// Returns a function that reads the CPU time of a single-threaded process, or `None` if this system does not report
+/// it. The time is exact while the process is not running, which holds if it shares a core with the caller.
+pub(crate) fn cpu_clock(process: u32) -> Option<impl Fn() -> Duration> {
+    let file = File::open(format!("/proc/{process}/schedstat")).ok()?;
+    Some(move || {
+        let mut buffer = [0; 64];
+        let length = file.read_at(&mut buffer, 0).expect("the process is alive");
+        let text = str::from_utf8(&buffer[..length]).expect("schedstat is text");
+        let (nanos, _) = text.split_once(' ').expect("schedstat has several fields");
+        Duration::from_nanos(nanos.parse().expect("the first field is the CPU time"))
+    })
+}
+
+/// Returns whether this system supports both [`pinned`] and [`cpu_clock`].
+pub(crate) fn can_measure_cpu_time() -> bool {
+    pinned(|| cpu_clock(std::process::id())).flatten().is_some()
 }
 
 /// Runs `measure` on a thread that is pinned to one core, which the processes that it starts inherit. Returns `None` if

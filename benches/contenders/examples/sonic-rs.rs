@@ -1,10 +1,10 @@
 //! The hand-written echo loop on sonic-rs.
 
-#[path = "../hand_written.rs"]
-mod hand_written;
+#[path = "../echo.rs"]
+mod echo;
 
 use std::io;
 
 fn main() -> io::Result<()> {
-    hand_written::serve(|line| sonic_rs::from_slice(line).map_err(io::Error::other))
+    echo::serve(|line| sonic_rs::from_slice(line).map_err(io::Error::other))
 }
