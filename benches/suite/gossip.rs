@@ -11,13 +11,13 @@ use std::hint::black_box;
 use criterion::measurement::WallTime;
 use criterion::{BatchSize, BenchmarkGroup, Criterion, Throughput};
 use gossip_gloomers::engine::{SETTLE, StateMachine as _};
+use gossip_gloomers::node::Node;
 use gossip_gloomers::nodes::Broadcast;
 use gossip_gloomers::time::{Duration, Time};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::engine::{Ours, write_json};
-use crate::bare_node::init;
+use crate::bare_node::{BareNode, init};
 use crate::lines::{VALUES_PER_GOSSIP, gossip, request};
 
 /// The number of messages that a replica merges before it is replaced.
@@ -55,8 +55,29 @@ struct ReadOk<'a> {
     messages: &'a [u64],
 }
 
-fn replica(me: usize, count: usize) -> Ours<Broadcast> {
-    let mut replica = Ours::new();
+fn write_json(out: &mut Vec<u8>, value: &impl Serialize) {
+    serde_json::to_writer(out, value).expect("the value serializes");
+}
+
+/// Our broadcast node, driven without an event loop.
+struct Ours {
+    node: BareNode<Broadcast>,
+    replies: Vec<u8>,
+}
+
+impl Ours {
+    /// Feeds lines to the node and returns its output.
+    fn replies_to(&mut self, lines: &[u8]) -> &[u8] {
+        self.node.feed(lines);
+        self.replies.clear();
+        std::mem::swap(&mut self.replies, self.node.output());
+        &self.replies
+    }
+}
+
+fn replica(me: usize, count: usize) -> Ours {
+    let options = <Broadcast as Node>::Options::default();
+    let mut replica = Ours { node: BareNode::with_options(options), replies: Vec::new() };
     replica.replies_to(init(me, count).as_bytes());
     replica
 }
@@ -79,7 +100,7 @@ trait Merge {
     fn value_count(&self) -> usize;
 }
 
-impl Merge for Ours<Broadcast> {
+impl Merge for Ours {
     fn fresh() -> Self {
         replica(0, 2)
     }
@@ -151,7 +172,7 @@ fn merge_known<M: Merge>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &s
 
 /// A cluster whose messages are delivered instantly.
 struct Cluster {
-    replicas: Vec<Ours<Broadcast>>,
+    replicas: Vec<Ours>,
     now: Time,
     broadcasts: usize,
 }
@@ -288,7 +309,7 @@ fn read_with_serde_json(values: &[u64], out: &mut Vec<u8>) {
 
 /// Measures a read of all values in `messages`, beside a plain copy of the reply and its serialization.
 fn read(criterion: &mut Criterion, messages: &[String]) {
-    let mut ours = filled::<Ours<Broadcast>>(messages);
+    let mut ours = filled::<Ours>(messages);
     let read = request(READ_ID, r#""type":"read""#);
     let reply = ours.replies_to(read.as_bytes()).to_vec();
 
@@ -297,7 +318,7 @@ fn read(criterion: &mut Criterion, messages: &[String]) {
     read_with_serde_json(&values, &mut out);
     assert_eq!(parse(&out), parse(&reply));
 
-    let mut group = criterion.benchmark_group(format!("engine/read_{TOTAL_VALUES}"));
+    let mut group = criterion.benchmark_group(format!("gossip/read_{TOTAL_VALUES}"));
     group.throughput(Throughput::Bytes(reply.len() as u64));
     group.bench_function("ours", |bencher| bencher.iter(|| ours.replies_to(black_box(read.as_bytes())).len()));
     group.bench_function("memcpy", |bencher| {
@@ -320,13 +341,13 @@ fn read(criterion: &mut Criterion, messages: &[String]) {
 fn merge(criterion: &mut Criterion, messages: &[String]) {
     let mut group = criterion.benchmark_group(format!("gossip/merge/new_{VALUES_PER_GOSSIP}"));
     group.throughput(Throughput::Elements(VALUES_PER_GOSSIP));
-    merge_new::<Ours<Broadcast>>(&mut group, "ours", messages);
+    merge_new::<Ours>(&mut group, "ours", messages);
     merge_new::<HashReplica>(&mut group, "serde_json_hash_set", messages);
     group.finish();
 
     let mut group = criterion.benchmark_group(format!("gossip/merge/known_{VALUES_PER_GOSSIP}"));
     group.throughput(Throughput::Elements(VALUES_PER_GOSSIP));
-    merge_known::<Ours<Broadcast>>(&mut group, "ours", messages);
+    merge_known::<Ours>(&mut group, "ours", messages);
     merge_known::<HashReplica>(&mut group, "serde_json_hash_set", messages);
     group.finish();
 }

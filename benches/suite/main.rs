@@ -7,7 +7,6 @@
 #[path = "../../tests/support/bare_node.rs"]
 mod bare_node;
 mod codec;
-mod engine;
 mod gossip;
 #[allow(dead_code, unreachable_pub, reason = "the file is a module of a library")]
 #[path = "../../tests/support/gossip_meta.rs"]
@@ -34,7 +33,6 @@ fn main() {
         .nresamples(BOOTSTRAP_RESAMPLES)
         .configure_from_args();
     codec::bench(&mut criterion);
-    engine::bench(&mut criterion);
     gossip::bench(&mut criterion);
     wheel::bench(&mut criterion);
     criterion.final_summary();

@@ -4,7 +4,6 @@
 //! which a real node does not do.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::hint::black_box;
 use std::mem;
 
@@ -17,14 +16,11 @@ use simd_json::{Buffers, Deserializer, Tape};
 use super::case::{Case, Contender};
 use crate::lines::{gossip, line, list, request};
 
-type Topology<'a> = BTreeMap<&'a str, Vec<&'a str>>;
-
 requests! {
     enum Request<'a> {
         "init" => Init { node_id: &'a str, node_ids: Vec<&'a str> },
         "echo" => Echo { echo: &'a str },
         "broadcast" => Broadcast { message: u64 },
-        "topology" => Topology { topology: Topology<'a> },
         "gossip" => Gossip { ops: &'a str, at: u64, meta: &'a str },
         "batch" => Batch { messages: Vec<u64> },
         "read_ok" => ReadOk { messages: Vec<u64> },
@@ -38,7 +34,6 @@ enum SerdeRequest<'a> {
     Init { node_id: &'a str, node_ids: Vec<&'a str> },
     Echo { echo: &'a str },
     Broadcast { message: u64 },
-    Topology { topology: Topology<'a> },
     Gossip { ops: &'a str, at: u64, meta: &'a str },
     Batch { messages: Vec<u64> },
     ReadOk { messages: Vec<u64> },
@@ -63,7 +58,6 @@ struct BorrowedBody<'a> {
     #[serde(borrow, default)]
     echo: Cow<'a, str>,
     message: Option<u64>,
-    topology: Option<Topology<'a>>,
     ops: Option<&'a str>,
     at: Option<u64>,
     meta: Option<&'a str>,
@@ -84,16 +78,11 @@ impl Summary {
     }
 }
 
-fn count_links(topology: &Topology<'_>) -> u64 {
-    topology.values().map(|neighbors| neighbors.len() as u64).sum()
-}
-
 fn decode_requests(message: &Message<'_>) -> Option<u64> {
     Some(match Request::decode(message.kind, message.body).ok()? {
         Request::Init { node_id, node_ids } => (node_id.len() + node_ids.len()) as u64,
         Request::Echo { echo } => echo.len() as u64,
         Request::Broadcast { message } => message,
-        Request::Topology { topology } => count_links(&topology),
         Request::Gossip { ops, at, meta } => at + (ops.len() + meta.len()) as u64,
         Request::Batch { messages } | Request::ReadOk { messages } => messages.iter().sum(),
     })
@@ -105,7 +94,6 @@ fn decode_serde(message: &Message<'_>) -> Option<u64> {
         SerdeRequest::Init { node_id, node_ids } => (node_id.len() + node_ids.len()) as u64,
         SerdeRequest::Echo { echo } => echo.len() as u64,
         SerdeRequest::Broadcast { message } => message,
-        SerdeRequest::Topology { topology } => count_links(&topology),
         SerdeRequest::Gossip { ops, at, meta } => at + (ops.len() + meta.len()) as u64,
         SerdeRequest::Batch { messages } | SerdeRequest::ReadOk { messages } => messages.iter().sum(),
     })
@@ -133,7 +121,6 @@ fn summarize(message: &Borrowed<'_>) -> Option<Summary> {
         "init" => (body.node_id?.len() + body.node_ids.as_ref()?.len()) as u64,
         "echo" => body.echo.len() as u64,
         "broadcast" => body.message?,
-        "topology" => count_links(body.topology.as_ref()?),
         "gossip" => body.at? + (body.ops?.len() + body.meta?.len()) as u64,
         "batch" | "read_ok" => body.messages.as_ref()?.iter().sum(),
         _ => return None,
@@ -177,7 +164,6 @@ fn naive(line: &[u8]) -> Option<Summary> {
         "init" => text_length("node_id") + list_length(&body["node_ids"]),
         "echo" => text_length("echo"),
         "broadcast" => body["message"].as_u64()?,
-        "topology" => body["topology"].as_object()?.values().map(list_length).sum(),
         "gossip" => body["at"].as_u64()? + text_length("ops") + text_length("meta"),
         "batch" | "read_ok" => body["messages"].as_array()?.iter().filter_map(Value::as_u64).sum(),
         _ => return None,
@@ -219,25 +205,6 @@ fn case(name: &str, line: &str) -> Case {
     Case { name: format!("parse/{name}"), line_length: line.len(), contenders }
 }
 
-/// Returns Maelstrom's default topology for 25 nodes, which is a square grid.
-fn grid() -> String {
-    const SIDE: usize = 5;
-    let distance = |a: usize, b: usize| (a / SIDE).abs_diff(b / SIDE) + (a % SIDE).abs_diff(b % SIDE);
-    let mut entries = Vec::new();
-    for node in 0..SIDE * SIDE {
-        let neighbors = (0..SIDE * SIDE).filter(|other| distance(node, *other) == 1);
-        entries.push(format!(r#""n{node}":{}"#, list(neighbors.map(|other| format!("n{other}")))));
-    }
-    format!("{{{}}}", entries.join(","))
-}
-
-/// Returns the message in which a node that gossips once per tick sends `count` new values of challenge 3d.
-fn batch(count: u64) -> String {
-    const FIRST_VALUE: u64 = 500;
-    let values = list(FIRST_VALUE..FIRST_VALUE + count);
-    line("n1", format!(r#""type":"batch","messages":{values},"msg_id":7"#))
-}
-
 pub(super) fn cases() -> Vec<Case> {
     let nodes = list((0..25).map(|node| format!("n{node}")));
     let values = list(0..1000);
@@ -245,10 +212,7 @@ pub(super) fn cases() -> Vec<Case> {
         case("echo", &request(3, r#""echo":"Please echo 101","type":"echo""#)),
         case("broadcast", &request(3, r#""type":"broadcast","message":907"#)),
         case("init_25", &request(1, format!(r#""type":"init","node_id":"n0","node_ids":{nodes}"#))),
-        case("topology_25", &request(1, format!(r#""type":"topology","topology":{}"#, grid()))),
         case("gossip_50", &gossip(10)),
-        case("batch_14", &batch(14)),
-        case("batch_60", &batch(60)),
         case("read_ok_1000", &line("n1", format!(r#""type":"read_ok","messages":{values},"in_reply_to":5"#))),
         case("second_list_1000", &line("n1", format!(r#""type":"batch","seen":[3,8],"messages":{values},"msg_id":7"#))),
     ]
