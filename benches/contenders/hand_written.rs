@@ -1,6 +1,8 @@
 //! The loop that an experienced Rust programmer would write by hand: one thread, borrowed fields, a reply that is
 //! assembled from pieces, and one write for each read. It has no timers, and exits on a bad line.
 
+#[path = "stdin.rs"]
+mod stdin;
 #[path = "stdout.rs"]
 mod stdout;
 
@@ -19,7 +21,7 @@ pub struct Message<'a, B> {
 
 /// Calls `handle` with each line and the output buffer, until stdin ends.
 pub fn serve(mut handle: impl FnMut(&[u8], &mut Vec<u8>) -> io::Result<()>) -> io::Result<()> {
-    let mut input = vec![0; BUFFER];
+    let input = stdin::buffer(BUFFER);
     let mut end = 0;
     let mut output = Vec::new();
     loop {

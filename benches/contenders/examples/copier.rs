@@ -1,5 +1,7 @@
 //! Copies stdin to stdout, which measures the cost of the pipes alone.
 
+#[path = "../stdin.rs"]
+mod stdin;
 #[path = "../stdout.rs"]
 mod stdout;
 
@@ -9,9 +11,9 @@ const BUFFER: usize = 128 << 10;
 
 fn main() -> io::Result<()> {
     let input = rustix::stdio::stdin();
-    let mut buffer = vec![0; BUFFER];
+    let buffer = stdin::buffer(BUFFER);
     loop {
-        let length = rustix::io::read(input, &mut buffer)?;
+        let length = rustix::io::read(input, &mut *buffer)?;
         if length == 0 {
             return Ok(());
         }

@@ -7,6 +7,8 @@
 //! The node also takes the values from a `gossip` message, whose first list must be `ops`. It sends no gossip. With
 //! `--timer`, the node waits for a timer as well as for input. With `--delay`, it holds each reply back for 50 ms.
 
+#[path = "../stdin.rs"]
+mod stdin;
 #[path = "../stdout.rs"]
 mod stdout;
 
@@ -166,7 +168,7 @@ fn serve_with_delay() -> io::Result<()> {
     let timer = time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::empty())?;
     let now = || time::clock_gettime(ClockId::Monotonic);
     let mut node = Node::default();
-    let mut buffer = vec![0; BUFFER];
+    let buffer = stdin::buffer(BUFFER);
     let mut waiting = VecDeque::new();
     let mut timer_deadline = NEVER;
 
@@ -175,7 +177,7 @@ fn serve_with_delay() -> io::Result<()> {
         poll(&mut sources, None)?;
         let [input_source, _] = &sources;
         if !input_source.revents().is_empty() {
-            let length = rustix::io::read(input, &mut buffer)?;
+            let length = rustix::io::read(input, &mut *buffer)?;
             // Requests arrive whole, so only the empty read at the end of the input lacks a final newline.
             let Some(lines) = buffer[..length].strip_suffix(b"\n") else { return Ok(()) };
             for line in lines.split(|byte| *byte == b'\n') {
@@ -216,7 +218,7 @@ fn main() -> io::Result<()> {
 /// Handles the input until its end, and calls `wait` before each read.
 fn serve(mut wait: impl FnMut() -> io::Result<()>) -> io::Result<()> {
     let mut node = Node::default();
-    let mut buffer = vec![0; BUFFER];
+    let buffer = stdin::buffer(BUFFER);
     let mut end = 0;
     loop {
         wait()?;

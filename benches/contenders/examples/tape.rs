@@ -3,6 +3,8 @@
 //! It assumes that a batch fits in the buffer, that the replies fit in the pipe, and that every message is an `init` or
 //! an `echo`.
 
+#[path = "../stdin.rs"]
+mod stdin;
 #[path = "../stdout.rs"]
 mod stdout;
 
@@ -84,7 +86,7 @@ fn main() -> io::Result<()> {
 
     let mut buffers = Buffers::default();
     let mut tape = Tape(Vec::new());
-    let mut buffer = vec![0; BUFFER];
+    let buffer = stdin::buffer(BUFFER);
     let mut pending = 0;
     let mut out = Vec::new();
     loop {
