@@ -145,20 +145,20 @@ while IFS= read -r line; do
         merged=$((merged + 1))
         arguments=()
         copy_without_builds gloomers-"$number"-*.json
-        command=(gloomers swarm merge "$scratch"/gloomers-"$number"-*.json --markdown "$summary")
+        command=(gloomers swarm merge "$scratch"/gloomers-"$number"-*.json --markdown-file "$summary")
     elif [[ ${words[0]} == challenges ]]; then
         command=(gloomers challenges --markdown --junit "gloomers-$number.xml" --bin-dir "${GLOOMERS_BIN:-}" "${words[@]:1}")
         command+=(${real[@]+"${real[@]}"})
     elif [[ ${words[0]} == regress ]]; then
-        command=(gloomers "${words[@]}" ${subject[@]+"${subject[@]}"} --markdown "$summary"
+        command=(gloomers "${words[@]}" ${subject[@]+"${subject[@]}"} --markdown-file "$summary"
             --junit "gloomers-$number.xml" --quiet ${real[@]+"${real[@]}"})
     elif [[ $seeds != 0 ]]; then
         command=(gloomers swarm "${words[@]}" ${subject[@]+"${subject[@]}"} --seeds "$seeds" --shard "$shard"
-            --markdown "$summary" --json "gloomers-$number-${shard//\//-of-}.json"
+            --markdown-file "$summary" --json-file "gloomers-$number-${shard//\//-of-}.json"
             --junit "gloomers-$number-${shard//\//-of-}.xml" --quiet ${real[@]+"${real[@]}"})
     else
         command=(gloomers test "${words[@]}" ${subject[@]+"${subject[@]}"} ${clock[@]+"${clock[@]}"}
-            --markdown "$summary" --junit "gloomers-$number.xml" --quiet)
+            --markdown-file "$summary" --junit "gloomers-$number.xml" --quiet)
     fi
     if [[ ${#arguments[@]} -gt 0 && ${words[0]} == challenges ]]; then
         echo "::warning::challenges does not pass arguments to programs; use a wrapper script instead"
@@ -185,7 +185,7 @@ while IFS= read -r line; do
     if [[ $exit_code -eq 1 && -n $failure ]]; then
         # Only `gloomers test` explains a failure, so replay the first one to get an explanation.
         # For a swarm, this replays the shrunk test.
-        bash -c "gloomers test --quiet --markdown $(printf %q "$summary") $failure"
+        bash -c "gloomers test --quiet --markdown-file $(printf %q "$summary") $failure"
     fi
     echo "::endgroup::"
     if [[ $exit_code -ne 0 ]]; then

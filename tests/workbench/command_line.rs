@@ -11,6 +11,7 @@ mod earlier;
 mod faults;
 mod help;
 mod layout;
+mod overwrites;
 mod scenario;
 pub(crate) mod schema;
 mod shared_options;

@@ -27,7 +27,7 @@ use table::ResultsTable;
 use super::notes::{self, warn};
 use super::options::ChallengeAttempt;
 use super::options::{
-    CheckTimeout, CommonArguments, ConfigFile, OUTPUT, OptionReader, Rejection, ReportFiles, TableArguments, change,
+    CheckTimeout, CommonArguments, ConfigFile, OUTPUT, OptionReader, Rejection, ReportFiles, TableArguments,
     resolve_real_time,
 };
 use super::{Output, reject, supervisor};
@@ -50,7 +50,6 @@ const AFTER_HELP: &str = "With --bin-dir, programs are matched to challenges by 
 /// Run the challenges on the built-in nodes or your programs
 #[derive(Debug, Args)]
 #[command(after_long_help = AFTER_HELP)]
-#[command(mut_args = change("markdown_file", |argument| argument.visible_alias(None)))]
 pub(super) struct ChallengesArguments {
     /// Run only these challenges, such as 3d,4
     ///
@@ -259,6 +258,7 @@ fn prepare(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), R
     reader.check()?;
 
     let plan = Plan::new(&arguments.bin_dir, arguments.manifest.as_deref(), &arguments.only)?;
+    arguments.files.refuse_inputs("a program to test", |file| plan.runs_file(file))?;
     // `given.test` names no program, so its notes hold only for the built-in nodes.
     if !plan.has_programs() {
         given.notes(&given.test).iter().for_each(warn);

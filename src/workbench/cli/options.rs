@@ -10,6 +10,7 @@ mod error;
 mod groups;
 pub(super) mod help;
 mod known;
+mod overwrites;
 mod parse;
 mod read;
 mod reader;
@@ -26,6 +27,7 @@ pub(super) use groups::{
     with_default_in_steps,
 };
 pub(super) use known::KnownArgument;
+pub(super) use overwrites::is_same_file;
 pub(super) use parse::parse;
 pub(super) use read::{clock_note, node_errors, options as read, resolve_real_time};
 pub(super) use reader::OptionReader;

@@ -90,8 +90,14 @@ fn read(arguments: &RegressArguments) -> Result<RegressOptions, Rejection> {
         None if given.test.virtual_time => default_threads(),
         None => default_jobs(),
     };
+    arguments.files.refuse_inputs("a regression test", has_tests)?;
     let tests = read_tests(&arguments.paths, &given, &mut reader)?;
     Ok(RegressOptions { tests, known, jobs, check_timeout })
+}
+
+/// Returns whether `file` is a regression test or a corpus.
+pub(super) fn has_tests(file: &Path) -> bool {
+    read_all(file).is_ok_and(|tests| !tests.is_empty())
 }
 
 /// Reads the tests in `paths` with their names, and applies the `given` options. Fails at the first unusable test.

@@ -84,7 +84,7 @@ impl Coverage {
         let mut lines: Vec<_> = self.unreached().take(MAX_LISTED).map(Covered::describe).collect();
         let omitted = self.unreached().skip(MAX_LISTED).count();
         if omitted > 0 {
-            lines.push(format!("and {omitted} more, which --json lists"));
+            lines.push(format!("and {omitted} more, which --json-file lists"));
         }
         lines.into_iter()
     }

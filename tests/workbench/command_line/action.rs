@@ -190,6 +190,6 @@ fn a_regress_line_runs_its_tests_once_even_if_other_lines_are_swarms() {
     }
     let (status, text, calls) = record_calls(&[("TESTS", "regress 'my tests'"), ("SEEDS", "9"), ("ARGUMENTS", "a")]);
     let expected =
-        "[regress][my tests][--bin][./node][--markdown][summary.md][--junit][gloomers-1.xml][--quiet][--][a]\n";
+        "[regress][my tests][--bin][./node][--markdown-file][summary.md][--junit][gloomers-1.xml][--quiet][--][a]\n";
     assert_eq!((status, &*calls), (0, expected), "{text}");
 }

@@ -11,7 +11,7 @@ use super::mentions;
 fn a_file_can_name_a_challenge_and_other_options_override_it() {
     let folder = Folder::new();
     fs::write(folder.path().join("f.toml"), "challenge = 4\ntime-limit = 1\n").expect("the folder is writable");
-    folder.run("swarm --config f.toml --seeds 1 --node-count 2 --strict --json r.json").expect_status(0);
+    folder.run("swarm --config f.toml --seeds 1 --node-count 2 --strict --json-file r.json").expect_status(0);
     let text = folder.read("r.json");
     for option in ["-w g-counter", "--nemesis partition ", "--time-limit 1 ", "--node-count 2", "--strict"] {
         assert!(text.contains(option), "{option}: {text}");
@@ -24,7 +24,7 @@ fn a_file_can_name_a_challenge_and_other_options_override_it() {
 fn a_challenge_on_the_command_line_overrides_the_workload_the_nodes_and_the_faults_of_a_file() {
     let folder = Folder::new();
     fs::write(folder.path().join("f.toml"), "workload = 'echo'\nnode-count = 2\nnemesis = 'kill'").expect("a file");
-    folder.run("swarm --config f.toml --seeds 1 --challenge 4 --rate 2 --json r.json").expect_status(0);
+    folder.run("swarm --config f.toml --seeds 1 --challenge 4 --rate 2 --json-file r.json").expect_status(0);
     let text = folder.read("r.json");
     for option in ["-w g-counter", "--nemesis partition ", "--node-count 3", "--time-limit 20"] {
         assert!(text.contains(option), "{option}: {text}");

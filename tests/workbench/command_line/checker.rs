@@ -71,7 +71,7 @@ fn a_finding_has_a_cause_and_is_in_every_report_and_in_the_stored_run() {
     );
     let faults = "--node-count 2 --nemesis partition,slow --nemesis-interval 0.5";
     let finding = "split: cut in two";
-    fixture.expect(&format!("{TEST} {faults} --junit junit.xml --markdown summary.md"), 1, &[finding, "cause:"]);
+    fixture.expect(&format!("{TEST} {faults} --junit junit.xml --markdown-file summary.md"), 1, &[finding, "cause:"]);
     let results = fixture.results();
     assert_eq!(results["gloomers"]["signature"], json!({"check": "checker", "anomalies": ["split"]}));
     assert_eq!([&results["valid"], &results["gloomers"]["maelstrom-valid"]], [false, true]);
@@ -149,7 +149,7 @@ fn a_missing_checker_is_reported_before_anything_runs() {
 #[test]
 fn a_swarm_shrinks_a_finding() {
     let fixture = Fixture::new(r#"echo '{"valid": false, "findings": [{"anomaly": "odd", "message": "it is"}]}'"#);
-    fixture.expect(&format!("{SWARM} --seeds 1 --json swarm.json"), 1, &["invalid: odd: it is", "shrunk"]);
+    fixture.expect(&format!("{SWARM} --seeds 1 --json-file swarm.json"), 1, &["invalid: odd: it is", "shrunk"]);
     let report: Value = serde_json::from_str(&fixture.read("swarm.json")).expect("JSON");
     assert_eq!(report["failures"][0]["shrunk"]["signature"], json!({"check": "checker", "anomalies": ["odd"]}));
 }
@@ -162,8 +162,8 @@ fn a_swarm_names_an_undecided_seed_and_does_not_pass_if_the_checker_failed() {
     ] {
         let fixture = Fixture::new(&format!("mkdir first 2>/dev/null && exec echo '{{\"valid\": true}}'; {second}"));
         let phrases = ["undecided 1 seed 2", reason, "--seed 2"];
-        fixture.expect(&format!("{SWARM} --seeds 2 --jobs 1 --json swarm.json"), status, &phrases);
-        fixture.expect("swarm merge swarm.json --junit junit.xml --markdown summary.md", status, &phrases);
+        fixture.expect(&format!("{SWARM} --seeds 2 --jobs 1 --json-file swarm.json"), status, &phrases);
+        fixture.expect("swarm merge swarm.json --junit junit.xml --markdown-file summary.md", status, &phrases);
         assert!(fixture.read("junit.xml").contains(&format!("{element} message=\"Seed 2 is undecided: ")));
         assert!(fixture.read("summary.md").contains("Seed 2 is undecided: "));
     }

@@ -13,7 +13,7 @@ use super::{mentions, script};
 
 const NODE: &str = concat!(env!("REPOSITORY"), "/tests/explain/programs/broadcast_local.py");
 const TEST: &str = "test -w broadcast --node-count 2 --rate 20 --time-limit 2 --virtual-time --seed 1 --strict \
-                    --json-file out.json --junit out.xml --markdown out.md";
+                    --json-file out.json --junit out.xml --markdown-file out.md";
 
 fn arguments(more: &str) -> Vec<&str> {
     TEST.split(' ').chain(more.split_whitespace()).chain(["--bin", NODE]).collect()

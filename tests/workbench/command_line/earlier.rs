@@ -302,7 +302,8 @@ fn shard_reports_from_earlier_releases_are_merged_with_all_their_failures() {
         ("48a8999b", &[1, 3, 4, 5, 6]),
     ] {
         let [first, second] = [1, 2].map(|shard| format!("{release}/shard-{shard}.json"));
-        let Outcome { status, text, .. } = folder.run_args(&["swarm", "merge", &first, &second, "--json", "all.json"]);
+        let Outcome { status, text, .. } =
+            folder.run_args(&["swarm", "merge", &first, &second, "--json-file", "all.json"]);
         assert_eq!(status, 1, "{release}: {text}");
         assert_eq!(failed_seeds(&folder.path().join("all.json")), seeds, "{release}");
     }
@@ -323,7 +324,7 @@ fn earlier_shard_reports_keep_their_assertions_and_undecided_tests() {
 fn a_swarm_runs_the_seeds_in_corpora_from_earlier_releases() {
     let folder = stored_files();
     let line = "swarm -w broadcast --quiet --time-limit 2 --node-count 2-3 --first-seed 100 --seeds 1 --corpus corpus \
-                --json all.json -- --max-staleness 3600s";
+                --json-file all.json -- --max-staleness 3600s";
     for release in ["dc6be48", "26c0c50"] {
         fs::copy(folder.path().join(release).join("corpus"), folder.path().join("corpus"))
             .expect("the folder is writable");
@@ -370,7 +371,7 @@ fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
 
     // These options inject no fault, so only the stored plan can lose a value.
     let line = "swarm --time-limit 1 --nemesis none --loss 0 --duplication 0 --first-seed 100 --seeds 1 --no-shrink \
-                --json all.json --corpus";
+                --json-file all.json --corpus";
     for (release, seed) in [
         ("21ca1152", 1),
         ("e22a2617", 2),

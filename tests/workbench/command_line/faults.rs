@@ -49,7 +49,7 @@ fn shards_with_different_test_options_cannot_be_merged() {
     let folder = Folder::new();
     for (shard, rate) in [(1, 5), (2, 6)] {
         let line =
-            format!("swarm -w echo --seeds 2 --nemesis none --rate {rate} --shard {shard}/2 --json {shard}.json");
+            format!("swarm -w echo --seeds 2 --nemesis none --rate {rate} --shard {shard}/2 --json-file {shard}.json");
         assert_eq!(folder.run(&line).status, 0);
     }
     let Outcome { status, text, .. } = folder.run("swarm merge 1.json 2.json");

@@ -132,7 +132,7 @@ fn a_crash_is_printed_before_the_command_that_checks_its_fix() {
 #[test]
 fn a_swarm_wraps_its_findings_but_not_its_commands() {
     let folder = Folder::new();
-    let line = "swarm -w broadcast --jobs 2 --quiet --time-limit 2 --node-count 2-3 --seeds 3 --json report.json \
+    let line = "swarm -w broadcast --jobs 2 --quiet --time-limit 2 --node-count 2-3 --seeds 3 --json-file report.json \
                 -- --max-staleness 3600s";
     for output in [run(&folder, line, 1), run(&folder, "swarm merge report.json", 1)] {
         assert_order(&output, &["seed 1 ", "gloomers test ", "operations ", "failures "]);

@@ -149,9 +149,11 @@ fn shards_are_merged_however_their_options_are_spelled() {
     let folder = Folder::new();
     let swarm = "swarm -w echo --generator classic --seeds 2 --quiet --nemesis none --concurrency 2n --jitter busy \
                  --processors 1";
-    folder.run(&format!("{swarm} --shard 1/2 --json 1.json --time-limit 2 --latency 100 --loss 1/2")).expect_status(0);
     folder
-        .run(&format!("{swarm} --shard 2/2 --json 2.json --time-limit 2s --latency 0.1s --loss 0.5"))
+        .run(&format!("{swarm} --shard 1/2 --json-file 1.json --time-limit 2 --latency 100 --loss 1/2"))
+        .expect_status(0);
+    folder
+        .run(&format!("{swarm} --shard 2/2 --json-file 2.json --time-limit 2s --latency 0.1s --loss 0.5"))
         .expect_status(0);
     folder.run("swarm merge 1.json 2.json --quiet").expect_status(0);
     // Shards of earlier releases have this text too.

@@ -172,7 +172,7 @@ fn a_swarm_that_is_forced_to_exit_while_it_shrinks_keeps_its_failures() {
     // The checker rejects the test, and then holds up the shrinker.
     script(&folder.join("checker"), r#"if mkdir first; then echo '{"valid":false}'; else mkdir later; sleep 600; fi"#);
     // Adding to this corpus blocks forever, so the swarm cannot print its report by itself.
-    let line = "swarm --seeds 1 -w echo --check-timeout 600 --checker checker --json report.json --corpus corpus";
+    let line = "swarm --seeds 1 -w echo --check-timeout 600 --checker checker --json-file report.json --corpus corpus";
     let mut command = folder.command();
     command.args(line.split(' ')).env("GLOOMERS_GRACE_PERIOD", "0").stdout(Stdio::piped()).stderr(Stdio::piped());
     let swarm = command.spawn().expect("gloomers starts");

@@ -33,12 +33,12 @@ fn merging_all_shards_gives_the_report_of_the_unsharded_swarm() {
     let folder = Folder::new();
     let Outcome { status: whole, text: report, .. } = swarm(&folder, "-w g-set --seeds 9 --jobs 2 --quiet");
     for shard in 1..=3 {
-        let line = format!("-w g-set --seeds 9 --jobs 2 --quiet --shard {shard}/3 --json {shard}.json");
+        let line = format!("-w g-set --seeds 9 --jobs 2 --quiet --shard {shard}/3 --json-file {shard}.json");
         let Outcome { status, text, .. } = swarm(&folder, &line);
         assert_eq!((status, whole), (0, 0), "{text}");
         assert!(text.contains(&format!("seeds           3 (range 1 to 9, shard {shard}/3)\n")), "{text}");
     }
-    let Outcome { status, text: merged, .. } = swarm(&folder, "merge 3.json 1.json 2.json --json all.json");
+    let Outcome { status, text: merged, .. } = swarm(&folder, "merge 3.json 1.json 2.json --json-file all.json");
     assert_eq!(status, 0, "{merged}");
     assert_eq!(lines(&merged), lines(&report));
     assert!(merged.contains("seeds           9 (range 1 to 9, 3 of 3 shards)\n"), "{merged}");
@@ -61,11 +61,11 @@ fn every_format_of_a_report_names_the_tested_program() {
         let home = folder.path().join(machine);
         fs::create_dir(&home).expect("the folder is writable");
         std::os::unix::fs::symlink(built::binary("echo"), home.join("node")).expect("the folder is writable");
-        let line = format!("{line} --bin {machine}/node --shard {shard}/2 --json {shard}.json");
+        let line = format!("{line} --bin {machine}/node --shard {shard}/2 --json-file {shard}.json");
         let text = swarm(&folder, &line).text;
         assert!(text.contains(&format!("tested          {machine}/node\n")), "{text}");
     }
-    let text = swarm(&folder, "merge 2.json 1.json --json json --markdown markdown --junit junit").text;
+    let text = swarm(&folder, "merge 2.json 1.json --json-file json --markdown-file markdown --junit junit").text;
     assert!(text.contains("tested          a/node\ntested          b/node\n"), "{text}");
     for (file, expected) in [("json", "\"b/node\""), ("markdown", "Tested: b/node"), ("junit", "tested: b/node")] {
         let text = fs::read_to_string(folder.path().join(file)).expect("a report");
@@ -78,7 +78,7 @@ fn merge_reports_missing_shards_and_unusable_files() {
     let folder = Folder::new();
     for (shard, workload) in [("1/3", "echo"), ("2/3", "echo"), ("3/3", "g-set")] {
         let file = shard.replace('/', "-");
-        let line = format!("-w {workload} --seeds 3 --quiet --shard {shard} --json {file}");
+        let line = format!("-w {workload} --seeds 3 --quiet --shard {shard} --json-file {file}");
         assert_eq!(swarm(&folder, &line).status, 0);
     }
     fs::write(folder.path().join("text"), "hello").expect("a file");
@@ -87,7 +87,7 @@ fn merge_reports_missing_shards_and_unusable_files() {
         ("1-3", 2, "incomplete shards 2, 3 of 3 (interrupted or missing)"),
         ("1-3 1-3", 254, "1-3 cannot be merged: shard 1 also appears in another file"),
         ("1-3 3-3", 254, "3-3 cannot be merged: it belongs to a different swarm"),
-        ("1-3 text", 254, "text cannot be merged: it is not a readable report from `gloomers swarm --json`"),
+        ("1-3 text", 254, "text cannot be merged: it is not a readable report from `gloomers swarm --json-file`"),
         ("nothing", 254, "nothing cannot be merged: No such file"),
     ] {
         let Outcome { status: actual, text, .. } = swarm(&folder, &format!("merge {files}"));
@@ -98,7 +98,8 @@ fn merge_reports_missing_shards_and_unusable_files() {
 #[test]
 fn a_swarm_stops_at_a_failure_and_the_next_swarm_runs_that_seed_first() {
     let folder = Folder::new();
-    let line = format!("{FAILING} --seeds 500 --first-seed 40 --until-failure --corpus seeds --markdown summary.md");
+    let line =
+        format!("{FAILING} --seeds 500 --first-seed 40 --until-failure --corpus seeds --markdown-file summary.md");
     let Outcome { status, text, .. } = failing_swarm(&folder, &line);
     assert_eq!(status, 1, "{text}");
     let corpus = fs::read_to_string(folder.path().join("seeds")).expect("a corpus");
@@ -155,7 +156,8 @@ fn a_corpus_entry_with_a_mistake_is_refused_with_its_line() {
 fn shards_of_different_generators_are_not_merged() {
     let folder = Folder::new();
     for (shard, generator) in [(1, "aimed"), (2, "classic")] {
-        let line = format!("-w echo --seeds 2 --quiet --generator {generator} --shard {shard}/2 --json {shard}.json");
+        let line =
+            format!("-w echo --seeds 2 --quiet --generator {generator} --shard {shard}/2 --json-file {shard}.json");
         assert_eq!(swarm(&folder, &line).status, 0);
     }
     let Outcome { status, text, .. } = folder.run("swarm merge 1.json 2.json");
@@ -221,7 +223,7 @@ fn a_corpus_entry_whose_step_has_no_effect_is_named_and_does_not_pass() {
     let plan = r#"step = [{at = "1s", do = "lose n0 > n1 news"}, {at = "2s", do = 'invoke n0 {"type": "read"}'}]"#;
     let entry = serde_json::json!({"options": {"node-count": ["2"], "seed": ["77"]}, "plan": plan});
     fs::write(folder.path().join("seeds"), format!("g-set 77 {entry}\n")).expect("a corpus");
-    let options = "-w g-set --seeds 1 --nemesis none --time-limit 2 --quiet --corpus seeds --json all.json";
+    let options = "-w g-set --seeds 1 --nemesis none --time-limit 2 --quiet --corpus seeds --json-file all.json";
     for line in [options, "merge all.json"] {
         let Outcome { status, text, .. } = swarm(&folder, &format!("{line} --junit junit.xml"));
         let (_, entry) = text.split_once("seed 77").expect(&text);

@@ -152,9 +152,9 @@ fn summaries_of_several_runs_are_appended_to_one_file_as_markdown() {
     let folder = Folder::new();
     let file = folder.path().join("summary.md");
     for options in [UNAVAILABLE, "-w echo --virtual-time --seed 4 --node-count 1 --time-limit 1 --json"] {
-        run(&Folder::new(), &format!("{options} --markdown '{}'", file.display()));
+        run(&Folder::new(), &format!("{options} --markdown-file '{}'", file.display()));
     }
-    run(&Folder::new(), &format!("-w echo --bin /nonexistent/node --markdown '{}'", file.display()));
+    run(&Folder::new(), &format!("-w echo --bin /nonexistent/node --markdown-file '{}'", file.display()));
     let text = std::fs::read_to_string(&file).expect("the report was written");
     let headings: Vec<_> = text.lines().filter(|line| line.starts_with("### ")).collect();
     assert_eq!(headings[..2], ["### ❌ unique-ids, 3 nodes, seed 3: invalid", "### ✅ echo, 1 node, seed 4: valid"]);

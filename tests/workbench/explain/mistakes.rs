@@ -247,7 +247,7 @@ fn every_report_shows_the_cause_and_the_diagram_once() {
     if !is_possible() {
         return;
     }
-    let options = format!("{REGISTER} --junit store/run.xml --markdown store/run.md --virtual-time -- creates");
+    let options = format!("{REGISTER} --junit store/run.xml --markdown-file store/run.md --virtual-time -- creates");
     let run = Run::with_experiments("mistakes.py", &options, 1, 20);
     let files = ["../../run.xml", "../../run.md", "report.html", "minimal/report.html"];
     let [junit, markdown, page, minimal_page] = files.map(|name| std::fs::read_to_string(run.file(name)).expect(name));

@@ -34,7 +34,7 @@ fn messages(assertions: &Value) -> Vec<&str> {
 #[test]
 fn a_violation_fails_the_test_and_every_report_explains_it() {
     let Some(folder) = folder_with("asserting.py") else { return };
-    let options = "--virtual-time --seed 1 --experiments 0 --junit junit.xml --markdown summary.md";
+    let options = "--virtual-time --seed 1 --experiments 0 --junit junit.xml --markdown-file summary.md";
     let Outcome { status, text: report, .. } =
         folder.shell(&format!("gloomers test {ECHO} {options} --bin ./node -- violates"));
     assert_eq!(status, 1, "{report}");
@@ -127,11 +127,12 @@ fn merged_shards_list_only_the_assertions_that_no_seed_reached() {
     let swarm = "swarm -w echo --node-count 1 --time-limit 1 --nemesis partition --seeds 2 --assertions --bin ./node";
     let unreached = |report: &str| ["heads", "tails", "never true\"", "only declared"].map(|it| report.contains(it));
     for (shard, side) in [(1, "heads"), (2, "tails")] {
-        let line = format!("{swarm} --shard {shard}/2 --json {shard}.json -- covers");
+        let line = format!("{swarm} --shard {shard}/2 --json-file {shard}.json -- covers");
         let report = folder.shell(&format!("COIN={side} gloomers {line}")).text;
         assert_eq!(unreached(&report), [side != "heads", side != "tails", true, true], "{report}");
     }
-    let Outcome { status, text: report, .. } = folder.shell("gloomers swarm merge 1.json 2.json --markdown all.md");
+    let Outcome { status, text: report, .. } =
+        folder.shell("gloomers swarm merge 1.json 2.json --markdown-file all.md");
     assert_eq!((status, unreached(&report)), (0, [false, false, true, true]), "{report}");
     let markdown = fs::read_to_string(folder.path().join("all.md")).expect("read the summary");
     assert!(markdown.contains("only declared") && !markdown.contains("heads"), "{markdown}");
@@ -141,7 +142,8 @@ fn merged_shards_list_only_the_assertions_that_no_seed_reached() {
 #[ignore = "shrinking starts Python many times"]
 fn a_swarm_shrinks_a_violation_to_a_test_that_violates_the_same_assertion() {
     let Some(folder) = folder_with("asserting.py") else { return };
-    let swarm = "swarm -w echo --node-count 2-3 --seeds 1 --assertions --bin ./node --json report.json -- violates";
+    let swarm =
+        "swarm -w echo --node-count 2-3 --seeds 1 --assertions --bin ./node --json-file report.json -- violates";
     assert_eq!(folder.shell(&format!("gloomers {swarm}")).status, 1);
     let report = fs::read(folder.path().join("report.json")).expect("read the report");
     let failure = &serde_json::from_slice::<Value>(&report).expect("the report is JSON")["failures"][0];

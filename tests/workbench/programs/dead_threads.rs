@@ -160,10 +160,11 @@ fn a_swarm_passes_other_stack_traces_and_quotes_the_first_in_every_format() {
     let Some(folder) = folder() else { return };
     for shard in 1..=2 {
         folder
-            .shell(&format!("TROUBLE=harmless {SWARM} {NODE} --shard {shard}/2 --json {shard}.json"))
+            .shell(&format!("TROUBLE=harmless {SWARM} {NODE} --shard {shard}/2 --json-file {shard}.json"))
             .expect_status(0);
     }
-    let merged = folder.shell("gloomers swarm merge 2.json 1.json --markdown all.md --junit all.xml").expect_status(0);
+    let merged =
+        folder.shell("gloomers swarm merge 2.json 1.json --markdown-file all.md --junit all.xml").expect_status(0);
     assert!(mentions(&merged, "a stack trace in 2 of the tests, first in seed 1,"), "{merged}");
 
     let read = |file| fs::read_to_string(folder.path().join(file)).expect("the swarm has written the file");

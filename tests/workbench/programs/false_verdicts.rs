@@ -110,7 +110,7 @@ fn a_merge_accepts_neither_another_build_nor_the_old_report_of_a_shard_that_coul
     }
     let shard = |number: u32, build: &str, report: &str| {
         let swarm = "swarm --challenge 1 --time-limit 1 --seeds 2";
-        format!("{swarm} --shard {number}/2 --json {report} --bin {build}/node -- correct")
+        format!("{swarm} --shard {number}/2 --json-file {report} --bin {build}/node -- correct")
     };
     let merge = "swarm merge 1.json 2.json";
     assert_ends(&folder, &shard(1, "old", "1.json"), 0, "failures 0");

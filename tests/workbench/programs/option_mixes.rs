@@ -155,7 +155,7 @@ impl Mix {
 
     /// Runs a swarm in two shards, and the next steps of its merged report. Returns whether the swarm failed.
     fn follow_swarm(&mut self) -> bool {
-        let shard = |number| format!("swarm --quiet --jobs 1 --seeds 2 --shard {number}/2 --json {number}.json");
+        let shard = |number| format!("swarm --quiet --jobs 1 --seeds 2 --shard {number}/2 --json-file {number}.json");
         let first = self.start(&shard(1)).status;
         let second = self.run(&format!("gloomers {} {}", shard(2), self.options()), &[0, 1, 2]).status;
         let has_failed = first == 1 || second == 1;

@@ -79,7 +79,7 @@ fn a_swarm_keeps_its_tests_in_a_folder_or_a_file_and_each_format_has_their_resul
         let Outcome { status, text, .. } = run(&format!("{swarm} --seeds 1 --no-shrink --corpus {corpus} {LATE}"));
         assert!(status == 1 && printed(&text, "gloomers test ").contains("--scenario"), "{text}");
     }
-    let all = "gloomers regress kept seeds.txt --junit all.xml --json-file all.json --markdown all.md";
+    let all = "gloomers regress kept seeds.txt --junit all.xml --json-file all.json --markdown-file all.md";
     let Outcome { status, text, .. } = run(&format!("{all} {LATE}"));
     assert!(status == 1 && text.contains("0 passed, 2 failed") && text.contains("seeds.txt, line 2"), "{text}");
     for (file, mark) in [("all.xml", "<failure"), ("all.json", "\"failed\""), ("all.md", "**failed**")] {

@@ -40,15 +40,17 @@ fn a_kind_that_is_not_the_first_finding_is_shrunk_and_shown_in_every_format() {
         ("while read -r line; do :; done; exit", "progress:", "n0"),
     ] {
         let Some(folder) = folder() else { return };
-        let printed =
-            folder.shell(&format!("{SWARM} --known 'facts:agree-common*' --json all.json -- '{bug}'")).expect_status(1);
+        let printed = folder
+            .shell(&format!("{SWARM} --known 'facts:agree-common*' --json-file all.json -- '{bug}'"))
+            .expect_status(1);
         let report: Value = serde_json::from_str(&folder.read("all.json")).expect("JSON");
         let failures = report["failures"].as_array().expect("a list").iter();
         let mut all = failures.flat_map(|it| it["also_shrunk"].as_array().into_iter().flatten().chain([&it["shrunk"]]));
         let shrunk = all.find(|it| it["kind"].to_string().contains(kind)).expect(&printed);
         assert!(shrunk["finding"][0].to_string().contains(finding), "{printed}");
         assert!(shrunk["plan"].to_string().matches("invoke").count() <= 4, "{printed}");
-        let merged = folder.shell("gloomers swarm merge all.json --markdown all.md --junit all.xml").expect_status(1);
+        let merged =
+            folder.shell("gloomers swarm merge all.json --markdown-file all.md --junit all.xml").expect_status(1);
         for text in [printed, merged, folder.read("all.md"), folder.read("all.xml")] {
             let parts = [kind, finding, "this plan reproduces", "gloomers regress ", "facts:agree-common-c"];
             assert!(parts.iter().all(|part| mentions(&text, part)), "{text}");

@@ -59,7 +59,9 @@ fn assert_seed_replays(folder: &Folder, swarm_options: &str, failure: &Value) {
     // A known failure ends no run, so this swarm goes as far as the command.
     let known = "--known 'workload:*' --known 'gloomers:*'";
     let seed = &failure["seed"];
-    folder.shell(&format!("gloomers swarm --first-seed {seed} --seeds 1 {known} --json {seed}.json {swarm_options}"));
+    folder.shell(&format!(
+        "gloomers swarm --first-seed {seed} --seeds 1 {known} --json-file {seed}.json {swarm_options}"
+    ));
     let whole_run = &read_json(&folder.join(format!("{seed}.json")))["failures"][0];
     assert_eq!(signature, whole_run["signature"], "{command}");
 }
@@ -73,7 +75,7 @@ fn a_run_that_passes_only_maelstroms_checks_does_not_pass() {
         ("drops-final-read", 2, "evidence", "no-final-read"),
     ] {
         let Outcome { status, text: out, .. } =
-            folder.shell(&format!("gloomers test {BROADCAST} --experiments 0 --markdown {mode}.md -- {mode}"));
+            folder.shell(&format!("gloomers test {BROADCAST} --experiments 0 --markdown-file {mode}.md -- {mode}"));
         let results = read_json(&folder.path().join("store/latest/results.json"));
         let findings = results["gloomers"]["strict-findings"].as_array().expect("an array");
         let finding = findings.iter().find(|finding| finding["check"] == check).expect(&out);
@@ -127,7 +129,7 @@ fn a_swarm_fails_a_node_that_stops_working_and_the_replay_has_the_same_signature
     let Some(folder) = folder() else { return };
     for (workload, mode) in [("lin-kv", "hangs"), ("lin-kv", "errors"), ("broadcast", "drops-final-read")] {
         let options = "--seeds 1 --node-count 1 --time-limit 2 --nemesis none --processors 1 --no-shrink";
-        let swarm = format!("gloomers swarm -w {workload} {options} --json swarm.json --bin ./node -- {mode}");
+        let swarm = format!("gloomers swarm -w {workload} {options} --json-file swarm.json --bin ./node -- {mode}");
         let Outcome { status, text: out, .. } = folder.shell(&swarm);
         assert_eq!(status, 1, "{out}");
         let failure = &read_json(&folder.path().join("swarm.json"))["failures"][0];
@@ -140,7 +142,7 @@ fn a_swarm_fails_a_node_that_stops_working_and_the_replay_has_the_same_signature
 fn a_failure_that_needs_a_kill_names_the_option_that_disables_kills() {
     let Some(folder) = folder() else { return };
     let swarm = |option: &str| {
-        let options = "--first-seed 4 --seeds 1 --node-count 1 --time-limit 12 --processors 1 --json swarm.json";
+        let options = "--first-seed 4 --seeds 1 --node-count 1 --time-limit 12 --processors 1 --json-file swarm.json";
         folder.shell(&format!("gloomers swarm -w g-counter {options} {option} --bin ./node -- never counter"))
     };
     let Outcome { status, text: out, .. } = swarm("");
@@ -174,7 +176,7 @@ fn the_commands_of_two_hundred_failing_seeds_fail_with_the_same_signature() {
         let Some((folder, source)) = program(&crate::explain::source(&format!("{name}.py"))) else { return };
         let options = format!("-w {workload} --node-count 2-3 --time-limit 3 --quiet --bin '{}'", source.display());
         let Outcome { status, text: out, .. } =
-            folder.shell(&format!("gloomers swarm --seeds 32 --json swarm.json {options}"));
+            folder.shell(&format!("gloomers swarm --seeds 32 --json-file swarm.json {options}"));
         assert_eq!(status, 1, "{name}: {out}");
         for failure in read_json(&folder.path().join("swarm.json"))["failures"].as_array().expect("an array") {
             assert_seed_replays(&folder, &options, failure);

@@ -81,7 +81,7 @@ impl Examples {
     /// Asserts that a swarm finds `anomaly` and shrinks the test, and that the commands of both tests fail again.
     #[track_caller]
     fn assert_found_and_shrunk(&self, options: &str, anomaly: &str) {
-        let swarm = "gloomers swarm --quiet --seeds 20 --until-failure --jobs 1 --json swarm.json";
+        let swarm = "gloomers swarm --quiet --seeds 20 --until-failure --jobs 1 --json-file swarm.json";
         let report = self.0.shell(&format!("{swarm} {options}")).expect_status(1);
         let (_, shrunk) = report.split_once("\n  shrunk ").unwrap_or_else(|| panic!("not shrunk: {report}"));
         let shrunk = shrunk.lines().find(|line| line.starts_with("    gloomers test "));

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use super::names::{self, UnknownChallenge};
-use super::programs::{Programs, ProgramsError};
+use super::programs::{Program, Programs, ProgramsError};
 use super::run::ChallengeRun;
-use crate::cli::options::Rejection;
+use crate::cli::options::{Rejection, is_same_file};
 use crate::report::challenges::{ALL, Challenge};
 
 /// One user's programs, or the built-in nodes if `programs` is `None`.
@@ -31,6 +31,15 @@ impl Plan {
 
     pub(super) fn has_programs(&self) -> bool {
         self.submissions.iter().any(|submission| submission.programs.is_some())
+    }
+
+    /// Returns whether `file` is the program for any challenge, or one of its arguments.
+    pub(super) fn runs_file(&self, file: &Path) -> bool {
+        let all_programs = self.submissions.iter().filter_map(|submission| submission.programs.as_ref());
+        let mut programs = all_programs.flat_map(|programs| ALL.iter().filter_map(|it| programs.for_challenge(it)));
+        programs.any(|Program { bin, arguments, .. }| {
+            is_same_file(file, bin) || arguments.iter().any(|argument| is_same_file(file, argument.as_ref()))
+        })
     }
 
     pub(super) const fn is_class(&self) -> bool {

@@ -87,7 +87,7 @@ pub(in crate::cli) struct ReportFiles {
     #[command(flatten)]
     pub(in crate::cli) json: JsonFile,
     /// Append a Markdown summary to a file, such as $GITHUB_STEP_SUMMARY
-    #[arg(long, visible_alias = "markdown", value_name = "FILE", help_heading = OUTPUT)]
+    #[arg(long, value_name = "FILE", help_heading = OUTPUT)]
     pub(in crate::cli) markdown_file: Option<PathBuf>,
     /// Write the results to a file as JUnit XML
     #[arg(long, value_name = "FILE", help_heading = OUTPUT)]

@@ -8,7 +8,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, Parser, value_parser};
 use super::config_file::Origin;
 use super::error::Rejection;
 use super::typo::{accepts_option, rejection, typographic_dash};
-use super::{config_file, help};
+use super::{config_file, help, overwrites};
 
 /// Parses arguments. If an option is repeated, the last value wins. An option's value may start with a single hyphen.
 /// Also returns the origins of the options that come from a configuration file.
@@ -40,8 +40,14 @@ pub(in crate::cli) fn parse<T: Parser>(
         None => (without_file, Vec::new()),
     };
     let mut matches = parsed.map_err(|error| rejection(&error))?;
+    overwrites::refuse_named_inputs(command, innermost(&matches))?;
     let value = T::from_arg_matches_mut(&mut matches).map_err(|error| rejection(&error))?;
     Ok((value, origins))
+}
+
+/// Returns the matches of the subcommand that the command line selects.
+fn innermost(matches: &ArgMatches) -> &ArgMatches {
+    matches.subcommand().map_or(matches, |(_, inner)| innermost(inner))
 }
 
 fn refuse_typographic_dashes(arguments: &[OsString]) -> Result<(), Rejection> {
@@ -106,7 +112,7 @@ fn help_text(program: Command, command_path: &[OsString], words: &[OsString]) ->
 
 /// Rewrites `--rate -1` as `--rate=-1`.
 ///
-/// clap's `allow_hyphen_values` is not used because it consumes the next option when a value is missing: `swarm --json
+/// clap's `allow_hyphen_values` is not used because it consumes the next option when a value is missing: `--junit
 /// --quiet` would write a file named `--quiet`.
 fn attach_hyphen_values(command: &Command, words: &[OsString]) -> Vec<OsString> {
     let mut attached = Vec::new();

@@ -8,7 +8,7 @@ use clap::Args;
 use gossip_gloomers_checker::format;
 use gossip_gloomers_checker::text_file;
 
-use super::{export, with_json_alias};
+use super::{export, with_help_on_merging};
 use crate::cli::notes::warn;
 use crate::cli::options::{OUTPUT, Rejection, ReportFiles, change};
 use crate::cli::{Output, reject, supervisor};
@@ -16,9 +16,9 @@ use crate::swarm::{MergeError, SwarmReport};
 
 /// Combine the reports from the shards of a swarm into one report
 #[derive(Debug, Args)]
-#[command(mut_args = change("json_file", with_json_alias))]
+#[command(mut_args = change("json_file", with_help_on_merging))]
 pub(super) struct MergeArguments {
-    /// The shard reports, as written by --json
+    /// The shard reports, as written by --json-file
     #[arg(value_name = "FILES", required = true)]
     files: Vec<PathBuf>,
     #[command(flatten)]
@@ -33,7 +33,7 @@ pub(super) struct MergeArguments {
 enum ShardFileError {
     #[error(transparent)]
     Unreadable(#[from] io::Error),
-    #[error("it is not a readable report from `gloomers swarm --json`: {0}")]
+    #[error("it is not a readable report from `gloomers swarm --json-file`: {0}")]
     Malformed(#[from] serde_json::Error),
 }
 
@@ -42,10 +42,18 @@ pub(super) fn merge(arguments: &MergeArguments, output: &mut Output<'_>) -> io::
     if arguments.quiet {
         supervisor::be_quiet();
     }
+    if let Err(rejection) = arguments.report.refuse_inputs("the report of a shard", is_shard) {
+        return reject(&rejection, output);
+    }
     match merge_files(&arguments.files) {
         Ok(report) => export::deliver(&report, None, &arguments.report, output),
         Err(rejection) => reject(&rejection, output),
     }
+}
+
+/// Returns whether `file` holds the report of a swarm, as opposed to a merged report, which can be made again.
+fn is_shard(file: &Path) -> bool {
+    read_shard(file).is_ok_and(|report| !report.is_merged)
 }
 
 /// Reads and merges the reports in `files`, of which there must be at least one.

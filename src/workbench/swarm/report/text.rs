@@ -123,7 +123,7 @@ impl SwarmReport {
     fn notes_below_table(&self, groups: &[KindGroup<'_>]) -> Vec<String> {
         let mut notes = Vec::new();
         if groups.len() > MAX_KINDS {
-            notes.push(format!("--json and --junit have {}.", counted(groups.len() - MAX_KINDS, "more kind")));
+            notes.push(format!("--json-file and --junit have {}.", counted(groups.len() - MAX_KINDS, "more kind")));
         }
         notes.extend(self.notes(groups));
         notes
