@@ -8,7 +8,7 @@ use gossip_gloomers_tracer::folders::file_name;
 /// The environment variable that holds the path of a node's data folder.
 pub const DATA_DIR_VARIABLE: &str = "GLOOMERS_NODE_DIR";
 
-/// The parent folder of the data folders of one test, or its working directory.
+/// The parent folder of the data folders of one test, or of its other files.
 #[derive(Debug)]
 pub enum Folders {
     /// The folder is kept after the test.

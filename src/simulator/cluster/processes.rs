@@ -29,6 +29,7 @@ use crate::cluster::assertions::files::OutputFiles;
 use crate::cluster::assertions::{Assertions, ViolationCounter};
 use crate::cluster::dead_threads::DeadThreads;
 use crate::cluster::facts::FactChecker;
+use crate::cluster::program::kept_files::RunFiles;
 use crate::cluster::program::{Launch, log};
 use crate::cluster::{Cluster, Halt, OutputTail, Status};
 use crate::network::Stderr;
@@ -79,6 +80,7 @@ pub fn raise_descriptor_limit() -> u64 {
 /// A [`Cluster`] of processes. They are killed when the cluster is dropped, or by the reaper if this process is killed.
 pub struct Processes<'a> {
     launch: Launch,
+    files: RunFiles,
     names: Vec<String>,
     children: Vec<Option<Child>>,
     /// The nodes that have exited and have not been reported yet.
@@ -110,6 +112,7 @@ impl<'a> Processes<'a> {
         let facts = launch.fact_checker(&names);
         let assertions = if launch.assertions { Some(OutputFiles::create(&names, &facts)?) } else { None };
         Ok(Self {
+            files: RunFiles::of(&launch),
             launch,
             names,
             children,
@@ -244,7 +247,8 @@ impl Cluster for Processes<'_> {
             None => self.launch.log(name, node, &self.facts),
         };
         let assertions = self.assertions.as_ref().map(|files| files.path(node));
-        let child = spawning(|| Child::spawn(&self.launch, name, assertions.as_deref(), log))?;
+        let working_folder = self.files.working_folder();
+        let child = spawning(|| Child::spawn(&self.launch, name, &working_folder, assertions.as_deref(), log))?;
 
         let child = self.children[node].insert(child);
         if let Some(reaper) = &mut self.reaper {

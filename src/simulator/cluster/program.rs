@@ -40,11 +40,9 @@ pub struct Launch {
     pub call_logs: Option<PathBuf>,
     /// The nodes' data folders, which survive restarts.
     pub folders: Folders,
-    /// The working directory in real time. Each test has a new one, so that it cannot find the files of another.
-    pub working_folder: Folders,
     /// Whether each node also receives its data folder as `--data-dir`.
     pub durable: bool,
-    /// The folder that receives the other files that the nodes have written in virtual time; `None` to discard them.
+    /// The folder that receives the other files that the nodes have written; `None` to discard them.
     pub files: Option<PathBuf>,
     /// The program that the clients' hosts run instead of the nodes' program.
     pub client: Option<ClientLaunch>,
@@ -78,7 +76,6 @@ impl Launch {
             log_stderr: false,
             call_logs: None,
             folders: Folders::temporary(),
-            working_folder: Folders::temporary(),
             durable: false,
             files: None,
             client: None,
@@ -89,14 +86,14 @@ impl Launch {
         }
     }
 
-    /// Starts a node in the test's working directory. It has piped standard streams, and its own process group so that
+    /// Starts a node in the test's `working_folder`. It has piped standard streams, and its own process group so that
     /// its subprocesses can be killed with it. `assertions` is the file to which it writes its assertions.
     pub(in crate::cluster) fn spawn(
         &self,
         name: &str,
+        working_folder: &Path,
         assertions: Option<&Path>,
     ) -> io::Result<(process::Child, ExecMode)> {
-        let working_folder = self.working_folder.root();
         std::fs::create_dir_all(working_folder).map_err(|error| {
             io::Error::new(error.kind(), format!("cannot create the folder {}: {error}", working_folder.display()))
         })?;

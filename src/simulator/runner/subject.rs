@@ -25,7 +25,7 @@ pub struct HostResources<'a> {
     pub logs: Option<PathBuf>,
     /// The folder in which durable nodes keep their data after the test.
     pub data: Option<PathBuf>,
-    /// The folder that receives the other files that programs write in virtual time.
+    /// The folder that receives the other files that programs write.
     pub files: Option<PathBuf>,
     /// Whether to copy the nodes' stderr to our own.
     pub log_stderr: bool,

@@ -197,15 +197,16 @@ fn no_virtual_time_passes_while_a_program_waits_for_a_full_pipe() {
 }
 
 #[test]
-fn each_test_in_real_time_starts_in_an_empty_folder_that_is_removed() {
+fn each_test_in_real_time_starts_in_an_empty_folder_whose_files_are_kept_with_the_run() {
     let Some((folder, node)) = program("seen_bugs.py") else { return };
     let temporary = Folder::new();
     for _ in 0..2 {
         let mut command = folder.command();
-        command.args("test -w echo --node-count 1 --time-limit 0.2 --init-timeout 120 --bin".split(' '));
+        command.args("test -w echo --node-count 1 --time-limit 200ms --init-timeout 120 --bin".split(' '));
         command.arg(&node).args(["--", "leaves-a-file"]).env("TMPDIR", temporary.path());
         let outcome = super::Outcome::of(&mut command);
         assert_ne!(outcome.status, 255, "{}", outcome.text);
+        assert!(folder.join("store/latest/files/work/started").is_file(), "{}", outcome.text);
     }
     assert_eq!(temporary.read_dir().expect("list the folder").count(), 0);
 }

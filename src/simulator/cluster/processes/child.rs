@@ -73,8 +73,14 @@ pub(super) struct Child {
 
 impl Child {
     /// Starts a node that appends to the given log.
-    pub(super) fn spawn(launch: &Launch, name: &str, assertions: Option<&Path>, mut log: Log) -> io::Result<Self> {
-        let (mut process, exec_mode) = launch.spawn(name, assertions)?;
+    pub(super) fn spawn(
+        launch: &Launch,
+        name: &str,
+        working_folder: &Path,
+        assertions: Option<&Path>,
+        mut log: Log,
+    ) -> io::Result<Self> {
+        let (mut process, exec_mode) = launch.spawn(name, working_folder, assertions)?;
         log.restart_as(process.id());
         Ok(Self {
             state: ChildState::Running,

@@ -1,4 +1,4 @@
-//! Keeps the files that programs have written during a test in virtual time.
+//! Keeps the files that programs have written during a test.
 
 use std::fs;
 use std::io;
@@ -15,8 +15,8 @@ use crate::notes;
 const OWNER_READ: u32 = 0o400;
 const OWNER_ALL: u32 = 0o700;
 
-/// The folder in which the tracer stores the files of a run. When this value is dropped, the files that are to be kept
-/// are moved to their places, and the rest is removed.
+/// The temporary folder that holds the files of a run. When this value is dropped, the files that are to be kept are
+/// moved to their places, and the rest is removed.
 pub(in crate::cluster) struct RunFiles {
     folder: Folders,
     /// The destination of the nodes' data folders, if they are kept.
@@ -36,6 +36,11 @@ impl RunFiles {
 
     pub(in crate::cluster) fn path(&self) -> &Path {
         self.folder.root()
+    }
+
+    /// Returns the programs' working directory. Each test has a new one, so that it cannot find the files of another.
+    pub(in crate::cluster) fn working_folder(&self) -> PathBuf {
+        self.path().join(TREE).join(WORK)
     }
 
     /// Moves the nodes' data folders and their other files to their destinations, if they have any.
