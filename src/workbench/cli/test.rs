@@ -108,7 +108,7 @@ fn judge_and_report(
     let _signal_guard = supervisor::protect_results(interrupts);
     print_verdict(test, &judgement, options, output)?;
     if let Some(path) = &options.save_plan {
-        saved_plan::save(test, path);
+        saved_plan::save(test, path, store);
     }
 
     let keep_draft = |draft: &RunReport<'_>, store: &RunFolder| {
@@ -119,7 +119,10 @@ fn judge_and_report(
     let report = completion::complete(test, &mut judgement, options, store, &keep_draft);
     print_report(&report, options, store, output)?;
     // Ctrl-C may have skipped experiments without changing the verdict. No further run may follow.
-    Ok(if interrupts::is_raised() { INTERRUPTED } else { report.status() })
+    if interrupts::is_raised() {
+        return Ok(INTERRUPTED);
+    }
+    Ok(if store.lacks_requested_file() { BROKEN } else { report.status() })
 }
 
 /// Prints the start of the report, so that the user need not wait for the diagnosis. Also prints any warning about the

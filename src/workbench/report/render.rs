@@ -107,7 +107,7 @@ impl RunReport<'_> {
             markdown.replace(markdown_file, &mut drafts.markdown),
         ];
         for error in errors.into_iter().flatten() {
-            store.record_error(error);
+            store.record_missing_request(error);
         }
     }
 

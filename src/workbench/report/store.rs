@@ -64,20 +64,15 @@ pub struct RunFolder {
     folder: PathBuf,
     /// Whether the folder is within another run's folder. Links and the index do not refer to such a run.
     is_nested: bool,
-    write_errors: WriteErrors,
+    /// Whether the folder could not be created. That is then the only error about the files in it.
+    is_folder_missing: bool,
+    /// Whether a file that an option has requested, such as `--junit`, could not be written.
+    lacks_requested_file: bool,
+    write_errors: Vec<String>,
     /// The thread that writes the journal.
     journal: Option<JoinHandle<Result<(), RunFolderError>>>,
     /// The parts of the HTML report that stay the same when it is written again.
     compressed: Option<page::CompressedParts>,
-}
-
-/// The write errors of a run.
-#[derive(Debug)]
-enum WriteErrors {
-    /// The folder could not be created.
-    Folder(String),
-    /// Individual files could not be written.
-    Files(Vec<String>),
 }
 
 /// A file or folder of the store could not be written.
@@ -99,14 +94,16 @@ impl RunFolder {
     fn create_at(root: &Path, workload: &str, start: &DateTime) -> Self {
         let runs = root.join(workload);
         let (folder, write_errors) = match create_unique_folder(&runs, start) {
-            Ok(folder) => (folder, WriteErrors::Files(Vec::new())),
-            Err(error) => (runs.join(folder_name(start)), WriteErrors::Folder(format!("no files were saved: {error}"))),
+            Ok(folder) => (folder, Vec::new()),
+            Err(error) => (runs.join(folder_name(start)), vec![format!("no files were saved: {error}")]),
         };
         let mut store = Self {
             root: root.to_owned(),
             workload: workload.to_owned(),
             folder,
             is_nested: false,
+            is_folder_missing: !write_errors.is_empty(),
+            lacks_requested_file: false,
             write_errors,
             journal: None,
             compressed: None,
@@ -120,16 +117,14 @@ impl RunFolder {
     /// Creates the folder for a run that belongs to this run, including `node-logs`.
     #[must_use]
     pub fn nested(&self, name: &str) -> Self {
-        let write_errors = match &self.write_errors {
-            WriteErrors::Folder(why) => WriteErrors::Folder(why.clone()),
-            WriteErrors::Files(_) => WriteErrors::Files(Vec::new()),
-        };
         let mut nested = Self {
             root: self.root.clone(),
             workload: self.workload.clone(),
             folder: self.path(name),
             is_nested: true,
-            write_errors,
+            is_folder_missing: self.is_folder_missing,
+            lacks_requested_file: false,
+            write_errors: Vec::new(),
             journal: None,
             compressed: None,
         };
@@ -140,38 +135,39 @@ impl RunFolder {
 
     /// Returns an error message for each file that could not be written.
     pub fn write_errors(&self) -> &[String] {
-        match &self.write_errors {
-            WriteErrors::Folder(why) => std::slice::from_ref(why),
-            WriteErrors::Files(errors) => errors,
+        &self.write_errors
+    }
+
+    /// Records a write error, unless it is a repetition.
+    pub fn record_error(&mut self, why: String) {
+        if !self.write_errors.contains(&why) {
+            self.write_errors.push(why);
         }
     }
 
-    /// Records a write error, unless it is a repetition or the whole folder is already reported as missing.
-    pub fn record_error(&mut self, why: String) {
-        match &mut self.write_errors {
-            WriteErrors::Files(errors) if !errors.contains(&why) => errors.push(why),
-            WriteErrors::Files(_) | WriteErrors::Folder(_) => {}
-        }
+    /// Records that a file which an option has requested could not be written.
+    pub fn record_missing_request(&mut self, why: String) {
+        self.lacks_requested_file = true;
+        self.record_error(why);
+    }
+
+    pub const fn lacks_requested_file(&self) -> bool {
+        self.lacks_requested_file
     }
 
     /// Records that the file `name` in the run's folder could not be written.
     fn record_failed_write(&mut self, name: &str, source: io::Error) {
-        let error = RunFolderError { action: "write", path: self.path(name), source };
-        self.record_error(error.to_string());
+        self.attempt(|store| Err(RunFolderError { action: "write", path: store.path(name), source }));
     }
 
     /// Calls `act` and records its error. Does nothing if the run's folder could not be created.
     fn attempt(&mut self, act: impl FnOnce(&Self) -> Result<(), RunFolderError>) {
-        if self.is_folder_missing() {
+        if self.is_folder_missing {
             return;
         }
         if let Err(error) = act(self) {
             self.record_error(error.to_string());
         }
-    }
-
-    const fn is_folder_missing(&self) -> bool {
-        matches!(self.write_errors, WriteErrors::Folder(_))
     }
 
     /// Returns the path of the run's folder.
@@ -279,7 +275,7 @@ impl RunFolder {
     /// Compresses and writes the journal on a background thread, because compression is slow.
     /// [`Self::write_html_report`] joins the thread. An error in `text` is reported as a failed write.
     pub fn write_journal(&mut self, text: io::Result<Vec<u8>>) {
-        if self.is_folder_missing() {
+        if self.is_folder_missing {
             return;
         }
         let path = self.path(explain::file::FILE_NAME);

@@ -111,3 +111,18 @@ fn json_and_markdown_take_a_file_only_in_a_configuration_file() {
     folder.run(&format!("{SWARM} --config swarm.toml")).expect_status(0);
     assert!(folder.read("out.json").contains("\"workload\"") && folder.read("out.md").starts_with("### "));
 }
+
+#[test]
+fn every_command_exits_with_255_if_it_cannot_write_a_requested_file() {
+    let folder = Folder::new();
+    fs::write(folder.join("history"), HISTORY).expect("written");
+    let without_store = format!("{TEST} --store history");
+    for command in [TEST, &without_store, SWARM, "check -w unique-ids history", "challenges --only 1"] {
+        folder.run(command).expect_status(0);
+        for option in REPORT_OPTIONS {
+            let text = folder.run(&format!("{command} {option} absent/file")).expect_status(255);
+            assert!(mentions(&text, "write absent/file"), "{command} {option}: {text}");
+        }
+    }
+    folder.run(&format!("{TEST} --save-plan absent/file")).expect_status(255);
+}

@@ -81,21 +81,6 @@ fn every_command_with_a_verdict_writes_markdown_and_junit() {
 }
 
 #[test]
-fn a_report_file_that_cannot_be_written_is_named() {
-    let folder = Folder::new();
-    for option in ["--json-file", "--markdown-file", "--junit"] {
-        for (line, status) in [
-            ("test -w echo --virtual-time --time-limit 1", 0),
-            ("check store/latest", 255),
-            ("challenges --only 1", 255),
-        ] {
-            let text = folder.run(&format!("{line} {option} missing/out")).expect_status(status);
-            assert!(mentions(&text, "cannot write missing/out"), "{text}");
-        }
-    }
-}
-
-#[test]
 fn the_json_of_a_challenge_has_its_result_and_a_command() {
     let Outcome { status, text, .. } = without_files("challenges --only 3a --jitter busy --first-seed 4 --json");
     let [line] = &*json_lines(&text) else { panic!("{text}") };

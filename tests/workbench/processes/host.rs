@@ -91,7 +91,7 @@ fn a_store_that_cannot_be_created_does_not_affect_the_verdict() {
         let attempt = |slack| {
             let folder = Folder::new();
             fs::write(folder.path().join("store"), "not a folder").expect("write the file");
-            let options = format!("{options} {} --junit /nonexistent/junit.xml", time_limit(1, slack));
+            let options = format!("{options} {}", time_limit(1, slack));
             Run::finish(gloomers(&folder, &options), folder)
         };
         let run = with_slack(attempt, |run| !run.reports("operations 0 "));

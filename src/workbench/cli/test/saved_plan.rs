@@ -9,22 +9,22 @@ use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 
 use crate::cli::notes::warn;
+use crate::report::store::RunFolder;
 
 const MIB: u64 = 1 << 20;
 
-/// Writes the plan of a test to `path`, and tells the user how to replay it.
-pub(super) fn save(test: &FinishedTest<'_>, path: &Path) {
+/// Writes the plan of a test to `path`, and tells the user how to replay it. A failure is recorded in `store`.
+pub(super) fn save(test: &FinishedTest<'_>, path: &Path, store: &mut RunFolder) {
     let toml = plan_text(test, path);
     let is_too_large = toml.len() as u64 > MAX_BYTES;
     let file = path.display();
-    let message = match fs::write(path, &toml) {
+    match fs::write(path, &toml) {
         Ok(()) if is_too_large => {
-            format!("Saved the plan to {file}, but --scenario reads at most {} MiB.", MAX_BYTES / MIB)
+            warn(format_args!("Saved the plan to {file}, but --scenario reads at most {} MiB.", MAX_BYTES / MIB));
         }
-        Ok(()) => format!("Saved the plan to {file}. Its first line is the command that replays it."),
-        Err(error) => format!("Cannot save the plan to {file}: {error}"),
-    };
-    warn(message);
+        Ok(()) => warn(format_args!("Saved the plan to {file}. Its first line is the command that replays it.")),
+        Err(error) => store.record_missing_request(format!("cannot write {file}: {error}")),
+    }
 }
 
 /// Returns the plan of a test as TOML, below a comment with the command that replays the plan from `path`.
