@@ -253,7 +253,7 @@ impl StoredJudgement {
         let Assessment { results, strict_findings, verdict, .. } = &self.assessment;
         let judged = Value::record([
             ("history", Value::str(name)),
-            ("maelstrom-valid?", results.verdict().to_value()),
+            ("maelstrom-valid?", results.maelstrom_verdict().unwrap_or(Verdict::Unknown).to_value()),
             ("findings", outcomes_to_edn(self.assessment.not_passed())),
             // A test stores these under `strict-findings` instead; see `docs/reference.md`.
             ("warnings", outcomes_to_edn(strict_findings)),

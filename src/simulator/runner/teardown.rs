@@ -35,6 +35,7 @@ impl Test<'_> {
             HistoryEnd::Aborted(error) => {
                 outcome.extended.is_reproducible &= is_reproducible(&error);
                 outcome.extended.abort_reason = Some(error.to_string());
+                outcome.extended.is_history_cut_short = true;
                 outcome.aborted_by = Some(error);
             }
         }

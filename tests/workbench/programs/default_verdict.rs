@@ -139,6 +139,7 @@ fn a_stopped_test_and_its_check_count_only_the_anomalies_that_are_final() {
     for (options, mode, valid, check_status) in stopped {
         let Some(test) = Test::of("seen_bugs.py", 1, options, mode) else { return };
         assert_eq!((test.run.status, &test.results()["valid"]), (2, &valid), "{}", test.run.stdout);
+        assert_eq!(test.results()["gloomers"]["maelstrom-valid"], valid, "{mode}");
 
         let report = test.folder.run("check store/latest").expect_status(check_status);
         assert!(!mentions(&report, "not the run's verdict"), "{report}");
