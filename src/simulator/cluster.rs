@@ -284,10 +284,11 @@ pub trait Cluster {
         self.facts()?.role(node)
     }
 
-    /// Returns the checker of the facts that the programs report, if they can report any.
+    /// Returns the checker of the facts that the programs report, if they can report any. A user's cluster has the
+    /// facts of the simulated cluster that it wraps.
     #[doc(hidden)]
-    fn facts(&self) -> Option<&facts::FactChecker> {
-        None
+    fn facts(&self) -> Option<facts::FactChecker> {
+        runtime_log::only_fact_checker()
     }
 
     /// Returns the assertions that the programs have violated so far. `zero` is the start of the history.

@@ -148,7 +148,7 @@ impl<'a> Testbed<'a> {
 
     /// Records how many nodes have reported a leading role so far.
     pub(crate) fn record_leaders(&mut self) {
-        self.recorder.recording.leaders = self.facts().map_or(0, FactChecker::leaders);
+        self.recorder.recording.leaders = self.facts().as_ref().map_or(0, FactChecker::leaders);
     }
 
     /// Marks the end of the main phase in the records, and stops collecting messages for the aimed nemesis.
@@ -159,7 +159,7 @@ impl<'a> Testbed<'a> {
     }
 
     /// Returns the checker of the facts that the programs report, if they can report any.
-    pub(crate) fn facts(&self) -> Option<&FactChecker> {
+    pub(crate) fn facts(&self) -> Option<FactChecker> {
         self.router.cluster.facts()
     }
 

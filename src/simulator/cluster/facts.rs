@@ -219,6 +219,11 @@ impl FactChecker {
         Self(Rc::new(RefCell::new(state)))
     }
 
+    /// Returns whether the two checkers are clones of each other.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        Rc::ptr_eq(&self.0, &other.0)
+    }
+
     /// Notes that a host starts a new process.
     pub(super) fn start(&self, host: usize) {
         let host = &mut self.0.borrow_mut().hosts[host];
@@ -262,7 +267,7 @@ impl FactChecker {
 
     /// Returns the role that was last reported for a node since it started.
     pub(super) fn role(&self, node: usize) -> Option<Rc<str>> {
-        self.0.borrow().hosts[node].role.clone()
+        self.0.borrow().hosts.get(node)?.role.clone()
     }
 
     /// Returns the number of nodes that have reported a leading role so far.

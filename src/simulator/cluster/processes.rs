@@ -343,8 +343,8 @@ impl Cluster for Processes<'_> {
         self.children[node].as_ref().map_or_default(|child| child.log.capture.kept())
     }
 
-    fn facts(&self) -> Option<&FactChecker> {
-        Some(&self.facts)
+    fn facts(&self) -> Option<FactChecker> {
+        Some(self.facts.clone())
     }
 
     fn violated_assertions(&self, zero: Time) -> Vec<super::assertions::Violation> {

@@ -1,7 +1,7 @@
 //! Captures the runtime's log for in-process nodes, with the node and the time of each record.
 //!
 //! A test runs on one thread, so the capture is local to the thread. It therefore also reaches a simulated cluster that
-//! a user has wrapped in another cluster.
+//! a user has wrapped in another cluster, and can pass on the facts of that cluster too.
 
 use std::cell::{Cell, RefCell};
 use std::fmt::{self, Arguments};
@@ -13,6 +13,7 @@ use gossip_gloomers_runtime::logging::listener;
 use gossip_gloomers_runtime::time::Time;
 use log::Level;
 
+use super::facts::FactChecker;
 use super::warnings::{Occurrence, Warnings};
 
 thread_local! {
@@ -29,6 +30,8 @@ struct Capture {
     /// The start of the history, once the nodes have started.
     zero: Option<Time>,
     warnings: Warnings,
+    /// The checker of each simulated cluster that has started a node.
+    fact_checkers: Vec<FactChecker>,
 }
 
 impl Capture {
@@ -73,6 +76,26 @@ pub fn capture<T>(nodes: &[String], printed: Option<Level>, test: impl FnOnce() 
 /// Sets the time from which the times of later records are measured.
 pub(crate) fn start_history(zero: Time) {
     CAPTURE.with_borrow_mut(|capture| capture.zero = Some(zero));
+}
+
+/// Notes that a simulated cluster with this checker takes part in the captured test, if there is one.
+pub(super) fn add_fact_checker(checker: &FactChecker) {
+    CAPTURE.with_borrow_mut(|capture| {
+        let is_capturing = !capture.nodes.is_empty();
+        if is_capturing && !capture.fact_checkers.iter().any(|known| known.is_same(checker)) {
+            capture.fact_checkers.push(checker.clone());
+        }
+    });
+}
+
+/// Returns the checker of the simulated cluster in the captured test, if there is exactly one such cluster.
+pub(super) fn only_fact_checker() -> Option<FactChecker> {
+    CAPTURE.with_borrow(|capture| if let [only] = &capture.fact_checkers[..] { Some(only.clone()) } else { None })
+}
+
+/// Returns whether a simulated cluster in the captured test has facts that the test did not take when it ended.
+pub fn has_unjudged_facts() -> bool {
+    CAPTURE.with_borrow(|capture| capture.fact_checkers.iter().any(|checker| checker.take(Time::ZERO).is_some()))
 }
 
 /// Attributes the records and the panic of `work` to a node.

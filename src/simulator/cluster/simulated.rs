@@ -19,7 +19,7 @@ use host::{NodeHost, NodeProcess, ProcessState};
 use rand::RngExt as _;
 
 use crate::cluster::facts::FactChecker;
-use crate::cluster::runtime_log::as_node;
+use crate::cluster::runtime_log::{add_fact_checker, as_node};
 use crate::cluster::{Cluster, DiskFault, Halt, OutputTail, Skew, Status};
 use crate::network::jitter::{Delays, stream};
 
@@ -292,6 +292,7 @@ impl Cluster for SimulatedCluster {
 
     fn start(&mut self, node: usize) -> io::Result<()> {
         self.end(node);
+        add_fact_checker(&self.facts);
         self.facts.start(node);
         let host = &mut self.hosts[node];
         host.disk.has_returned_error = false;
@@ -430,8 +431,8 @@ impl Cluster for SimulatedCluster {
         self.hosts[node].disk.has_returned_error
     }
 
-    fn facts(&self) -> Option<&FactChecker> {
-        Some(&self.facts)
+    fn facts(&self) -> Option<FactChecker> {
+        Some(self.facts.clone())
     }
 
     fn take_dead(&mut self) -> Option<usize> {

@@ -203,7 +203,7 @@ impl Test<'_> {
 
     /// Heals the faults, gives the values with the rule `converge` time to catch up, and judges them.
     pub(super) fn await_converging_facts(&mut self, outcome: &mut Outcome) -> Result<(), TestError> {
-        let Some(facts) = self.testbed.facts().cloned() else { return Ok(()) };
+        let Some(facts) = self.testbed.facts() else { return Ok(()) };
         let has_targets = facts.set_targets();
         if !has_targets {
             return Ok(());
@@ -246,6 +246,7 @@ impl Test<'_> {
     }
 
     fn is_catch_up_over(&self) -> bool {
-        self.testbed.router.has_expensive_flood() || self.testbed.facts().is_none_or(FactChecker::has_converged)
+        self.testbed.router.has_expensive_flood()
+            || self.testbed.facts().as_ref().is_none_or(FactChecker::has_converged)
     }
 }

@@ -15,7 +15,7 @@ impl Testbed<'_> {
     pub(crate) fn count_incidents(&self) -> usize {
         let crashes = self.router.crash_count();
         let muted = self.router.muted().len();
-        let facts = self.facts().map_or(0, FactChecker::violation_count);
+        let facts = self.facts().as_ref().map_or(0, FactChecker::violation_count);
         let assertions = match &self.violation_counter {
             Some(counter) => counter.get(),
             // A user's cluster has no counter.

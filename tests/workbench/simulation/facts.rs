@@ -9,7 +9,10 @@ use gossip_gloomers::engine::{Engine, EngineConfig};
 use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
 use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::requests;
-use gossip_gloomers::simulation::{Jitter, Report, Simulation, Unwatched, Workload};
+use gossip_gloomers::simulation::{
+    Cluster, Halt, Jitter, OutputTail, Report, SimulatedCluster, Simulation, Status, Unwatched, Workload,
+};
+use gossip_gloomers::time::Time;
 use gossip_gloomers::wire::Json;
 
 requests! { enum Request<'a> { "echo" => Echo { echo: Json<'a> } } }
@@ -66,6 +69,69 @@ fn a_broken_fact_fails_a_test_on_a_given_cluster() {
     let report = simulation.run_on(&mut cluster, Workload::Echo, &mut Unwatched).expect("it runs");
     let is_named = |it: &String| it.starts_with("facts: `count` decreased");
     assert!(!report.is_valid() && report.violations().iter().any(is_named), "{report:?}");
+}
+
+/// A user's cluster, which runs its nodes on the first of some simulated clusters, and also starts them on the others.
+struct Wrapper(Vec<SimulatedCluster>);
+
+impl Cluster for Wrapper {
+    fn now(&self) -> Time {
+        self.0[0].now()
+    }
+
+    fn start(&mut self, node: usize) -> std::io::Result<()> {
+        self.0.iter_mut().try_for_each(|cluster| cluster.start(node))
+    }
+
+    fn accepts(&self, node: usize) -> bool {
+        self.0[0].accepts(node)
+    }
+
+    fn deliver(&mut self, node: usize, line: &[u8]) {
+        self.0[0].deliver(node, line);
+    }
+
+    fn wait(&mut self, until: Option<Time>, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<(), Halt> {
+        self.0[0].wait(until, on_line)
+    }
+
+    fn kill(&mut self, node: usize) {
+        for cluster in &mut self.0 {
+            cluster.kill(node);
+        }
+    }
+
+    fn pause(&mut self, node: usize) {
+        self.0[0].pause(node);
+    }
+
+    fn resume(&mut self, node: usize) {
+        self.0[0].resume(node);
+    }
+
+    fn status(&mut self, node: usize) -> Status {
+        self.0[0].status(node)
+    }
+
+    fn output_tail(&self, node: usize) -> OutputTail {
+        self.0[0].output_tail(node)
+    }
+}
+
+#[test]
+fn the_facts_of_one_wrapped_cluster_are_judged_and_those_of_two_are_refused() {
+    let simulation = with_steps(Simulation::of::<Counting>(), &["kill role:leader", "start"]);
+    let run_on = |count| {
+        let clusters = (0..count).map(|_| simulation.cluster().expect("the nodes take no arguments"));
+        simulation.run_on(&mut Wrapper(clusters.collect()), Workload::Echo, &mut Unwatched)
+    };
+
+    let report = run_on(1).expect("it runs");
+    let is_named = |it: &String| it.starts_with("facts: `count` decreased");
+    assert!(!report.is_valid() && report.violations().iter().any(is_named), "{report:?}");
+
+    let refusal = run_on(2).expect_err("the facts cannot be judged").to_string();
+    assert!(refusal.contains("several simulated clusters"), "{refusal}");
 }
 
 #[test]
