@@ -8,6 +8,7 @@ use rand::RngExt as _;
 use super::generate::{Rng, Service, generate, one_of};
 use super::{integers, run_differential};
 use crate::check::kafka::{self, commits};
+use crate::check::testing::run;
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process};
 
@@ -16,6 +17,9 @@ const KEY: i64 = 9;
 
 /// Clients commit the offsets below this number.
 const OFFSET_COUNT: i64 = 5;
+
+/// The offsets of the log's messages. They start at 1 and have a gap, as the protocol allows.
+const MESSAGES: [i64; 3] = [1, 2, 4];
 
 const SUCCESS_RATE: f64 = 0.8;
 
@@ -31,6 +35,8 @@ enum Design {
     LastShared,
     /// Each node keeps the most recently committed offset and receives the other node's commits after a delay.
     LastReplicated,
+    /// Like [`Self::LastReplicated`], but a node lists the offset after the committed one.
+    ListsNext,
     /// A buggy design in which nodes drop commits and list random offsets.
     Broken,
 }
@@ -78,7 +84,10 @@ impl Offsets {
     /// Executes an `assign`, which lists the offset that `node` holds, or a random offset if the node `is_buggy`.
     fn assign(&self, node: usize, is_buggy: bool, rng: &mut Rng) -> Value {
         // A wrong offset may lie just outside the range that clients commit.
-        let listed = if is_buggy { Some(rng.random_range(-1..=OFFSET_COUNT)) } else { self.held[node] };
+        let mut listed = if is_buggy { Some(rng.random_range(-1..=OFFSET_COUNT)) } else { self.held[node] };
+        if self.design == Design::ListsNext {
+            listed = listed.map(|offset| offset + 1);
+        }
         Value::record([(commits::LISTED, offset_map(listed)), (commits::NODE, Value::count(node))])
     }
 
@@ -137,7 +146,8 @@ impl Service for Offsets {
 /// Rewrites a generated history into the form that real clients record: the fields that [`Offsets`] returned as a value
 /// move to `Op::extra`, and the value becomes the list of requested keys.
 ///
-/// For variety, failures at even indices become timeouts, and a fifth of the `assign` operations request no key.
+/// For variety, failures at even indices become timeouts, and a fifth of the `assign` operations request no key. The
+/// sends of the [`MESSAGES`] are added at the end.
 fn as_recorded(history: &History) -> History {
     let mut recorded = History::default();
     for op in history.ops() {
@@ -149,6 +159,10 @@ fn as_recorded(history: &History) -> History {
             extra: op.value.entries().unwrap_or_default().to_vec(),
             ..op.clone()
         });
+    }
+    let sends = MESSAGES.map(|offset| format!("99 ok send [[:send {KEY} [{offset} {offset}]]]"));
+    for op in run(&sends).ops() {
+        recorded.push(op.clone());
     }
     recorded
 }
@@ -201,12 +215,23 @@ fn is_on_same_node(history: &History, poll: &OffsetCall<'_>, assign: &OffsetCall
     is_node_known && node_of(process) == node_of(assign.invocation.process)
 }
 
-/// Returns the polls that may have committed the offset that `assign` listed.
+/// Returns whether `poll` may have made a commit that covers the message at `offset` before `assign` ended.
+fn covers(poll: &OffsetCall<'_>, offset: i64, assign: &OffsetCall<'_>) -> bool {
+    poll.invocation.index < assign.completion.index && poll.offset(commits::ATTEMPTED) >= Some(offset)
+}
+
+/// Returns the offsets of the messages that a client skips if it starts where `assign` says.
+fn skipped_messages(assign: &OffsetCall<'_>) -> Vec<i64> {
+    MESSAGES.into_iter().filter(|offset| *offset < assign.start_offset()).collect()
+}
+
+/// Returns the polls whose commit may have led to the offset that `assign` listed.
 fn sources<'a>(history: &'a History, assign: &OffsetCall<'_>) -> Vec<OffsetCall<'a>> {
     let mut polls = completed_calls(history, "poll");
     polls.retain(|poll| {
         poll.invocation.index < assign.completion.index
-            && poll.offset(commits::ATTEMPTED) == Some(assign.start_offset())
+            && poll.offset(commits::ATTEMPTED).is_some_and(|offset| offset <= assign.start_offset())
+            && skipped_messages(assign).into_iter().all(|offset| covers(poll, offset, assign))
     });
     polls
 }
@@ -231,7 +256,7 @@ fn forgets(history: &History, assign: &OffsetCall<'_>, poll: &OffsetCall<'_>) ->
     !sources(history, assign).iter().any(may_replace_commit)
 }
 
-/// Finds each `assign` that lists an offset which nobody committed, or that forgets a commit.
+/// Finds each `assign` that skips a message which nobody committed, or that forgets a commit.
 fn oracle(history: &History) -> AnomalyByIndex {
     let polls = completed_calls(history, "poll");
     let unfinished_poll =
@@ -246,7 +271,8 @@ fn oracle(history: &History) -> AnomalyByIndex {
         }
 
         let asks_for_key = integers(&assign.completion.value).contains(&KEY);
-        if assign.start_offset() > 0 && sources(history, &assign).is_empty() {
+        let is_uncommitted = |offset| !polls.iter().any(|poll| covers(poll, offset, &assign));
+        if skipped_messages(&assign).into_iter().any(is_uncommitted) {
             anomalies.insert(index, "invented-commit");
         } else if asks_for_key && polls.iter().any(|poll| forgets(history, &assign, poll)) {
             anomalies.insert(index, "forgotten-commit");
@@ -268,7 +294,7 @@ fn the_commit_checker_agrees_with_the_oracle() {
 
 #[test]
 fn only_nodes_that_drop_or_invent_commits_are_reported() {
-    for design in [Design::Highest, Design::LastShared, Design::LastReplicated, Design::Broken] {
+    for design in [Design::Highest, Design::LastShared, Design::LastReplicated, Design::ListsNext, Design::Broken] {
         let mut reported_seeds = Vec::new();
         for seed in 0..300 {
             let history = as_recorded(&generate(seed, 60, |_| Offsets::new(design)));

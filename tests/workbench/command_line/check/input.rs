@@ -293,10 +293,16 @@ fn each_history_gets_a_verdict_and_the_worst_determines_the_exit_code() {
 
 #[test]
 fn an_invented_commit_fails_a_check_and_one_that_may_lag_fails_only_a_strict_check() {
-    let polled = ["0 ok send [[:send 9 [1 7]]]", "0 ok poll [[:poll {9 [[1 7]]}]] :commit {9 1}"];
+    let polled = [
+        "0 ok send [[:send 9 [1 7]]]",
+        "0 ok poll [[:poll {9 [[1 7]]}]] :commit {9 1}",
+        "0 ok send [[:send 9 [2 8]]]",
+        "0 ok poll [[:poll {9 [[2 8]]}]]",
+    ];
     let with =
         |listed: &'static str| [&["0 ok assign [9] :committed {} :node-index 0"], &polled[..], &[listed]].concat();
     assert_check(&with("0 ok assign [9] :committed {9 1} :node-index 0"), "kafka --strict", 0, "");
+    assert_check(&with("0 ok assign [9] :committed {9 2} :node-index 0"), "kafka --strict", 0, "");
     for (listed, anomaly, status) in [
         ("0 ok assign [9] :committed {9 99} :node-index 0", "invented-commit", 1),
         ("0 ok assign [9] :committed {} :node-index 0", "forgotten-commit", 0),
