@@ -15,6 +15,16 @@ pub struct Metrics {
     pub max_ms: Option<f64>,
 }
 
+/// A metric beside its limit.
+#[derive(Debug, serde::Serialize)]
+pub struct Comparison {
+    pub measured: Option<f64>,
+    pub limit: f64,
+    pub unit: &'static str,
+    /// Whether the metric was measured, and is below the limit.
+    pub is_within: bool,
+}
+
 impl Metrics {
     /// Extracts the metrics from a run's results.
     pub fn of(results: &Results) -> Self {
@@ -26,19 +36,22 @@ impl Metrics {
         }
     }
 
-    /// Returns the measured value, limit and unit of each metric that has a limit.
-    pub fn against(&self, limits: &Self) -> impl Iterator<Item = (Option<f64>, f64, &'static str)> + use<> {
+    /// Compares each metric that has a limit with that limit.
+    pub fn against(&self, limits: &Self) -> impl Iterator<Item = Comparison> + use<> {
         let metrics = [
             (self.msgs_per_op, limits.msgs_per_op, " msgs/op"),
             (self.median_ms, limits.median_ms, " ms median"),
             (self.max_ms, limits.max_ms, " ms max"),
         ];
-        metrics.into_iter().filter_map(|(measured, limit, unit)| Some((measured, limit?, unit)))
+        metrics.into_iter().filter_map(|(measured, limit, unit)| {
+            let limit = limit?;
+            Some(Comparison { measured, limit, unit, is_within: measured.is_some_and(|measured| measured < limit) })
+        })
     }
 
     /// Returns whether every metric that has a limit is below it.
     pub fn meet(&self, limits: &Self) -> bool {
-        self.against(limits).all(|(measured, limit, _)| measured.is_some_and(|measured| measured < limit))
+        self.against(limits).all(|comparison| comparison.is_within)
     }
 }
 

@@ -2,6 +2,7 @@
 //! published results.
 
 mod class;
+mod limits;
 mod load;
 mod table;
 
@@ -14,6 +15,7 @@ use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 pub use class::ClassTable;
+pub use limits::LimitsOutcome;
 pub use load::LoadSource;
 pub use table::{Grade, Table, TableFormat};
 

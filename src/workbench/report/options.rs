@@ -26,6 +26,8 @@ pub struct ReportOptions {
     pub is_seed_random: bool,
     /// The value of `--challenge`, if the test is a challenge.
     pub challenge: Option<String>,
+    /// The note that the limits of that challenge do not apply to the test.
+    pub limits_note: Option<String>,
     /// The line that suggests a swarm after a pass.
     pub swarm_advice: Option<String>,
 }
@@ -53,6 +55,7 @@ impl Default for ReportOptions {
             store: None,
             is_seed_random: false,
             challenge: None,
+            limits_note: None,
             swarm_advice: None,
         }
     }

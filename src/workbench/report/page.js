@@ -78,20 +78,18 @@ function figures() {
 }
 
 function limits() {
-  find("limits").hidden = !report.challenged || report.results === null;
-  if (find("limits").hidden) return;
-  const latencies = results.workload?.["stable-latencies"] ?? {};
-  // A run that ended early has null for its latencies, which would compare like 0.
-  const measured = [results.net?.servers?.["msgs-per-op"], latencies["0.5"] ?? undefined, latencies["1"] ?? undefined];
-  const row = ([name, { msgs_per_op, median_ms, max_ms }]) => {
-    const bounds = [msgs_per_op, median_ms, max_ms];
-    const met = bounds.map((bound, index) => measured[index] < bound);
-    const cell = (bound, index) =>
-      make("td", { class: met[index] ? "good" : "bad" }, `${measured[index] === undefined ? "?" : grouped(measured[index])} ${met[index] ? "<" : "≥"} ${bound}`);
-    const all = met.every(Boolean);
-    return make("tr", {}, make("td", {}, name), ...bounds.map(cell), make("td", { class: all ? "good" : "bad" }, all ? "met" : "not met"));
+  find("limits").hidden = report.limits.length === 0;
+  const row = ({ challenge, comparisons, is_met: isMet }) => {
+    const cell = ({ measured, limit, is_within: isWithin }) => {
+      const text = measured === null ? `? < ${limit}` : `${grouped(measured)} ${isWithin ? "<" : "≥"} ${limit}`;
+      if (!isWithin) return make("td", { class: "bad" }, text);
+      return make("td", isMet ? { class: "good" } : {}, text);
+    };
+    return make("tr", {}, make("td", {}, challenge), ...comparisons.map(cell), make("td", { class: isMet ? "good" : "bad" }, isMet ? "met" : "not met"));
   };
-  find("limits").querySelector("tbody").replaceChildren(...report.challenges.map(row));
+  find("limits").querySelector("tbody").replaceChildren(...report.limits.map(row));
+  const verdict = report.limits.find((outcome) => outcome.despite_limits)?.despite_limits;
+  find("limits-note").textContent = verdict ? `Only a valid run meets a challenge, but the verdict is ${verdict}.` : "";
 }
 
 /** Shows the figures and the charts, which say nothing about a plan. */

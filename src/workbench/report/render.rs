@@ -15,7 +15,7 @@ use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::virtual_time_obstacle;
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig};
 
-use super::challenges::{Challenge, LoadSource};
+use super::challenges::{LimitsOutcome, LoadSource};
 use super::entries::is_rewritable;
 use super::json_lines;
 use super::junit::{self, Suite};
@@ -176,6 +176,7 @@ impl RunReport<'_> {
         remarks.extend(describe_failed_checks(assessment));
         remarks.extend(warnings(assessment));
         remarks.extend(self.operation_errors());
+        remarks.extend(self.limits_note.clone());
         remarks.extend(visible_remarks(&extended.remarks));
         remarks
     }
@@ -222,7 +223,7 @@ impl RunReport<'_> {
     /// Returns the last lines of the report, which state the verdict or the reason why there is none.
     fn closing_lines(&self, screen: Screen) -> String {
         if let Some(assessment) = self.judgement.assessment() {
-            let is_challenge = Challenge::is_efficiency_test(self.config) && !self.config.has_faults();
+            let is_challenge = LimitsOutcome::applies_to(self.config) && !self.config.has_faults();
             return closing(assessment, is_challenge, screen);
         }
 
@@ -266,7 +267,7 @@ pub fn header(test: &FinishedTest<'_>, judgement: &Judgement, options: &ReportOp
         cut_short: cut_short(outcome),
         early_end: early_end(outcome),
         faults: outcome.extended.effective_faults.clone(),
-        shows_challenge_limits: shows_challenge_limits(config),
+        shows_challenge_limits: LimitsOutcome::applies_to(config),
         load: LoadSource::of(config),
         ..SummaryContext::default()
     };
@@ -280,13 +281,6 @@ pub fn header(test: &FinishedTest<'_>, judgement: &Judgement, options: &ReportOp
         context.notes = remarks_without_verdict(outcome).collect();
         crash_header(&crashed_nodes(config, outcome), &context, screen)
     }
-}
-
-/// Returns whether the summary compares a test with the limits of the efficiency challenges.
-fn shows_challenge_limits(config: &TestConfig) -> bool {
-    // Under the rules of a challenge, a report shows only the limits that count.
-    let are_limits_waived = config.has_challenge_rules && config.limits.is_none();
-    Challenge::is_efficiency_test(config) && !are_limits_waived
 }
 
 /// Says when a final failure ended the test, if one did. The text follows the words "ended early".

@@ -2,11 +2,10 @@
 function stalenessChart() {
   const latencies = report.staleness_ms;
   if (leftOut("staleness", latencies.length === 0)) return;
-  const limits = report.challenged ? report.challenges : [];
   const most = latencies[latencies.length - 1];
   // Limits far beyond the values have only a label, at the edge.
-  const marks = limits.flatMap(([name, { median_ms, max_ms }], index) =>
-    [["median", median_ms], ["maximum", max_ms]].map(([what, at]) => ({ name, what, at, index })));
+  const marks = report.limits.flatMap(({ challenge: name, comparisons: [, median, maximum] }, index) =>
+    [["median", median.limit], ["maximum", maximum.limit]].map(([what, at]) => ({ name, what, at, index })));
   const reach = Math.max(most, ...marks.map(({ at }) => at).filter((at) => at <= 1.5 * Math.max(most, 400)), 10);
   const bins = 60;
   const width = (reach * 1.04) / bins;

@@ -80,6 +80,16 @@ fn the_metrics_of_a_report_equal_the_results() {
 }
 
 #[test]
+fn the_page_of_a_stopped_test_opens_with_that_and_meets_no_challenge() {
+    let store = Store::with_run(&format!("{CHALLENGE_3D} --until 2s"));
+    let Some(mut browser) = open_report(&store) else { return };
+    assert!(browser.text("#opening p").starts_with("The test ended early"), "{}", browser.text("#opening"));
+    assert_eq!(browser.text("#limits tbody tr:first-child td:last-child"), "not met");
+    assert_holds(&mut browser, "document.querySelector('#limits .good') === null");
+    assert_no_errors(&mut browser);
+}
+
+#[test]
 fn a_click_on_a_message_shows_its_body() {
     let store = Store::with_run(CHALLENGE_3D);
     let Some(mut browser) = open_report(&store) else { return };

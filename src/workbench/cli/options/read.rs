@@ -5,7 +5,7 @@ use std::path::Path;
 use gossip_gloomers_diagnosis::limits::MAX_RUNS;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::can_trace;
-use gossip_gloomers_simulator::config::options::{self, Overrides, WorkloadChoice};
+use gossip_gloomers_simulator::config::options::{self, Group, Overrides, TestOption, WorkloadChoice};
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::runner::virtual_time_obstacle;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
@@ -35,7 +35,8 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let config = configure(&given, workload, challenge);
 
     let mut report = read_report_options(arguments, &given, &mut reader);
-    report.challenge = challenge.map(|challenge| challenge_label(challenge, arguments));
+    report.challenge = challenge.map(|challenge| challenge_label(challenge, arguments, &config));
+    report.limits_note = challenge.and_then(|challenge| challenge.note_on_limits(&config));
     let test_count = reader.count("test-count", arguments.test_count.as_ref(), u64::MAX);
     let experiments = reader.value("experiments", time.experiments.as_ref(), parse_experiments);
     let until = read_first_stop(time, &config, &mut reader);
@@ -76,17 +77,22 @@ fn suggest_challenge(config: &TestConfig, workload: WorkloadChoice) -> Option<Re
     Some(Rejection::error(format_args!("\"{word}\" is not an option; did you mean --challenge {id}?")))
 }
 
-/// Names a challenge for the report, and says so if the user has replaced one of its options.
-fn challenge_label(challenge: &Challenge, arguments: &TestArguments) -> String {
-    let is_replaced = |name: &str| {
-        let Some(own) = challenge.value(name) else { return false };
-        arguments.table.values(name).iter().any(|given| given != own) && !PROGRAM_OPTIONS.contains(&name)
+/// Names a challenge for the report, and says so if the user has replaced one of its options, or has changed its load,
+/// its network or its faults.
+fn challenge_label(challenge: &Challenge, arguments: &TestArguments, config: &TestConfig) -> String {
+    let defaults = TestConfig::default();
+    let is_changed = |option: &TestOption| {
+        let values = arguments.table.values(option.name);
+        if values.is_empty() || PROGRAM_OPTIONS.contains(&option.name) {
+            return false;
+        }
+        if let Some(own) = challenge.value(option.name) {
+            return values.iter().any(|given| given != own);
+        }
+        let is_condition = matches!(option.group, Group::Load | Group::Cluster | Group::Faults);
+        is_condition && (option.show)(config) != (option.show)(&defaults)
     };
-    if options::all().any(|option| is_replaced(option.name)) {
-        format!("{}, modified", challenge.id())
-    } else {
-        challenge.id()
-    }
+    if options::all().any(is_changed) { format!("{}, modified", challenge.id()) } else { challenge.id() }
 }
 
 /// Describes the user's program for a swarm of the same challenge. Returns `None` for a built-in node, and for a test
