@@ -42,6 +42,8 @@ pub struct StoredRules {
     pub has_client_programs: bool,
     /// The findings that the history's run recorded and that count again.
     pub run_findings: Vec<RunFinding>,
+    /// The check that failed the history's run. A lack of coverage cannot replace that failure.
+    pub failed_check: Option<Check>,
     /// Whether the run did not fail although it saw the findings of the strict check. Missing writes then had an excuse
     /// that the history does not show, such as a late reply.
     pub has_excused_losses: bool,
@@ -147,29 +149,19 @@ fn review_coverage(
     results: &Results,
     rules: &StoredRules,
 ) {
+    let is_ignored = |check: Check| check == Check::Stats && rules.ignores_stats;
+    let standard = Standard::of(rules.is_strict);
+    let mut failed = checks.iter().filter(|it| it.verdict() == Verdict::False && !is_ignored(it.check));
     if rules.has_client_programs {
-        require_client_coverage(checks, history, options, results, rules);
-    } else {
-        require_coverage(checks, history, options, results, Standard::of(rules.is_strict));
+        if failed.next().is_none() {
+            checks.extend(coverage::check_client_programs(history, options, results));
+        }
+    } else if !failed.any(|it| Some(it.check) == rules.failed_check && standard.counts(it)) {
+        require_coverage(checks, history, options, results, standard);
     }
     // This must come second, because `skips_stats` looks for the coverage check.
     if skips_stats(checks, results, rules) {
         replace_stats_with_note(checks, notes);
-    }
-}
-
-/// Adds an undecided check if nothing has failed, but the client programs gave the checker nothing to check.
-fn require_client_coverage(
-    checks: &mut Vec<CheckOutcome>,
-    history: &History,
-    options: &CheckerOptions,
-    results: &Results,
-    rules: &StoredRules,
-) {
-    let is_ignored = |check: Check| check == Check::Stats && rules.ignores_stats;
-    let has_failed = checks.iter().any(|it| it.verdict() == Verdict::False && !is_ignored(it.check));
-    if !has_failed {
-        checks.extend(coverage::check_client_programs(history, options, results));
     }
 }
 

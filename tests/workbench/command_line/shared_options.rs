@@ -204,7 +204,9 @@ fn check_names_the_parts_of_the_verdict_of_a_run_that_it_does_not_repeat() {
     let folder = Folder::new();
     script(&folder.path().join("verdict"), "cat >/dev/null; echo '{\"valid\": false}'");
     folder.run("test -w echo --virtual-time --time-limit 1 --experiments 0 --checker ./verdict").expect_status(1);
-    for line in ["check store/latest", "check store/latest --json"] {
+    let text = folder.run("check store/latest").expect_status(1);
+    assert!(mentions(&text, "as recorded by the run's checker check: invalid"), "{text}");
+    for line in ["check store/latest/history.edn", "check store/latest/history.edn --json"] {
         let text = folder.run(line).expect_status(0);
         assert!(mentions(&text, "not the run's verdict, which was invalid (failed check: checker)"), "{text}");
         assert!(mentions(&text, "the run's checker program was not run again"), "{text}");
