@@ -92,7 +92,9 @@ fn a_plan_has_the_excuses_of_a_plain_test() {
     let write = r#"invoke n2 {"type":"write","key":1,"value":1}"#;
     plan(&[(1, write), (2, "kill n0 n1"), (3, "start"), (4, write)]);
     let test = "test -w lin-kv --node-count 3 --virtual-time --seed 1 --durable=false";
-    folder.run(&format!("{test} --scenario plan.toml")).expect_status(0);
+    for option in ["", "--check-progress"] {
+        folder.run(&format!("{test} --scenario plan.toml {option}")).expect_status(0);
+    }
 }
 
 #[test]
