@@ -4,6 +4,7 @@
 import json
 import os
 import sys
+import threading
 import time
 
 MODES = sys.argv[1:]
@@ -12,7 +13,13 @@ total = 0
 
 
 def send(dest, body):
-    print(json.dumps({"src": me, "dest": dest, "body": body}), flush=True)
+    os.write(1, json.dumps({"src": me, "dest": dest, "body": body}).encode() + b"\n")
+
+
+def send_heartbeats():
+    while True:
+        time.sleep(0.09)
+        send(peers[0], {"type": "heartbeat"})
 
 
 def read():
@@ -53,15 +60,21 @@ for number, line in enumerate(sys.stdin):
 
     if kind == "init":
         peers = [node for node in body["node_ids"] if node != me]
+        if "chatters" in MODES:
+            threading.Thread(target=send_heartbeats, daemon=True).start()
+    elif kind == "heartbeat":
+        continue
     elif kind == "news":
         if not ("loses" in MODES and me == "n0" and body["value"] % 5 == 4):
             values.add(body["value"])
         if "floods" in MODES:
             send(message["src"], body)
+        if "relays" in MODES and me == "n2" and message["src"] == "n1":
+            send("n0", body)
         continue
     elif kind == "broadcast":
         values.add(body["message"])
-        for peer in peers:
+        for peer in ["n2"] if "relays" in MODES and me == "n1" else peers:
             send(peer, {"type": "news", "value": body["message"]})
     elif kind == "read":
         reply = read()

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use gossip_gloomers_runtime::time::Time;
 use smallvec::SmallVec;
 
-use super::link::Link;
+use super::link::{Link, touches_client};
 use super::timestamps::micros;
 use super::{Header, MessageFault, StepEffect, line};
 pub use records::{CrashRecord, Fate, MessageRecord, MuteRecord, Stderr, Transfer};
@@ -298,6 +298,18 @@ impl Journal {
     /// Returns whether any recorded message was replayed. The journal of a stored run does not know that.
     pub fn has_replays(&self) -> bool {
         self.choices.iter().any(|(_, choice)| matches!(choice, MessageFault::ReplayedAfter(_)))
+    }
+
+    /// Returns whether a message between servers was in flight at this time, or may have been because the journal was
+    /// full.
+    pub fn may_have_server_message_in_flight(&self, time: Time) -> bool {
+        if self.truncated_at.servers.is_some_and(|full| full < time) || self.are_transfers_truncated() {
+            return true;
+        }
+        self.records.iter().chain(&self.transfers).any(|message| {
+            let has_client = message.src.starts_with('c') || message.dest.starts_with('c');
+            !has_client && message.sent < time && message.fates.first().is_none_or(|(landed, _)| *landed >= time)
+        })
     }
 
     /// Returns the muted nodes, in the order in which they were muted.

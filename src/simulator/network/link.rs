@@ -16,3 +16,9 @@ pub struct MessagePosition {
     /// The message's sequence number on the link, starting at 1.
     pub number: u32,
 }
+
+/// Returns whether the sender or the receiver is a client, judging only by the first character of each name (protocol
+/// §1.1).
+pub(super) fn touches_client(src: &str, dest: &str) -> bool {
+    src.starts_with('c') || dest.starts_with('c')
+}

@@ -1,5 +1,7 @@
 //! Tests that a plain test and `gloomers check` fail the bugs that they see, and no correct program.
 
+use std::path::Path;
+
 use serde_json::Value;
 
 use super::{Folder, Run, binary, mentions, program, run_with};
@@ -64,15 +66,29 @@ fn a_node_that_lacks_values_fails_whichever_node_is_read_last() {
     }
 }
 
+/// Runs a test in which a final read lacks a value although Maelstrom passes it, and asserts its status.
+#[track_caller]
+fn assert_status_with_missing_value(latency_ms: u32, modes: &[&str], status: i32) {
+    let Some((folder, node)) = program("seen_bugs.py") else { return };
+    let options = format!(
+        "-w broadcast --node-count 3 --time-limit 10 --latency {latency_ms} --delivery free --experiments 0"
+    );
+    let modes: Vec<_> = modes.iter().map(Path::new).collect();
+    let mut runs = (1..=20).map(|seed| run_with(binary::command(), folder.path(), &node, seed, &options, &modes));
+    // The seed decides which node is read last, and so whether Maelstrom's own checker sees the loss.
+    let run = runs.find(|run| run.reports("missing from a final read") && run.reports("valid under Maelstrom's"));
+    let run = run.expect("Maelstrom passes some seed");
+
+    assert_eq!(run.status, status, "{}", run.stdout);
+    assert_eq!(run.reports("on their way"), status == 2, "{}", run.stdout);
+    folder.run("check store/latest").expect_status(status);
+}
+
 #[test]
-fn values_that_may_still_be_in_flight_fail_neither_a_test_nor_its_check_unless_maelstrom_does() {
-    let options = "-w broadcast --node-count 3 --time-limit 10 --latency 5000";
-    for seed in 1..=3 {
-        let Some(test) = Test::of("seen_bugs.py", seed, options, "loses") else { return };
-        let status = if test.results()["gloomers"]["maelstrom-valid"] == false { 1 } else { 2 };
-        assert_eq!(test.run.status, status, "{}", test.run.stdout);
-        test.folder.run("check store/latest").expect_status(status);
-    }
+fn missing_values_are_excused_only_while_slow_messages_are_in_flight() {
+    assert_status_with_missing_value(6000, &["relays"], 2);
+    assert_status_with_missing_value(5000, &["loses"], 1);
+    assert_status_with_missing_value(100, &["loses", "chatters"], 1);
 }
 
 #[test]
