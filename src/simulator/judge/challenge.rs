@@ -5,7 +5,7 @@ use gossip_gloomers_checker::history::History;
 use super::check_outcome::violation;
 use super::discount::has_kills;
 use super::metrics::Metrics;
-use super::{Check, CheckOutcome, CheckResult, Excuse, Mode, Results, replication};
+use super::{Check, CheckOutcome, Excuse, Mode, Results, replication};
 use crate::config::ChallengeLimits;
 use crate::runner::{LatenessMs, MessageLoad, Outcome, TestConfig};
 use crate::workload::Data;
@@ -100,7 +100,7 @@ fn check_limits(limits: &ChallengeLimits, metrics: &Metrics, latency_ms: u64, la
 
     let mut outcome = CheckOutcome::of(Check::Limits, &violations, &["report.html"]);
     if !violations.is_empty() && lateness_explains_all {
-        outcome.result = CheckResult::Excused(Excuse::Lateness);
+        outcome.excuse = Some(Excuse::Lateness);
     }
     outcome
 }
@@ -146,26 +146,29 @@ fn limited_metrics(
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers_checker::check::Verdict;
+
     use super::*;
 
     #[test]
     fn a_missed_limit_is_excused_only_as_far_as_the_lateness_of_the_workbench_explains_it() {
         let of_3d = ChallengeLimits { challenge: "3d", msgs_per_op: 30, median_ms: 400, max_ms: 600 };
-        let excused = CheckResult::Excused(Excuse::Lateness);
+        let (passed, failed) = ((Verdict::True, None), (Verdict::False, None));
+        let excused = (Verdict::False, Some(Excuse::Lateness));
         for (measured, lateness, expected) in [
-            ([29.0, 399.0, 599.0], [0.0; 3], CheckResult::Passed),
-            ([29.0, 399.0, 600.0], [0.0; 3], CheckResult::Failed),
-            ([29.0, 399.0, 700.0], [1.0, 10.0, 90.0], excused.clone()),
-            ([29.0, 399.0, 900.0], [1.0, 10.0, 90.0], CheckResult::Failed),
-            ([29.0, 420.0, 599.0], [5.0, 10.0, 90.0], excused),
-            ([29.0, 420.0, 599.0], [1.0, 10.0, 90.0], CheckResult::Failed),
-            ([30.0, 399.0, 700.0], [1.0, 10.0, 90.0], CheckResult::Failed),
+            ([29.0, 399.0, 599.0], [0.0; 3], &passed),
+            ([29.0, 399.0, 600.0], [0.0; 3], &failed),
+            ([29.0, 399.0, 700.0], [1.0, 10.0, 90.0], &excused),
+            ([29.0, 399.0, 900.0], [1.0, 10.0, 90.0], &failed),
+            ([29.0, 420.0, 599.0], [5.0, 10.0, 90.0], &excused),
+            ([29.0, 420.0, 599.0], [1.0, 10.0, 90.0], &failed),
+            ([30.0, 399.0, 700.0], [1.0, 10.0, 90.0], &failed),
         ] {
             let [msgs_per_op, median_ms, max_ms] = measured.map(Some);
             let [mean, p99, max] = lateness;
             let outcome =
                 check_limits(&of_3d, &Metrics { msgs_per_op, median_ms, max_ms }, 100, LatenessMs { mean, p99, max });
-            assert_eq!(outcome.result, expected, "{measured:?}, {lateness:?}");
+            assert_eq!((outcome.found, outcome.excuse), *expected, "{measured:?}, {lateness:?}");
         }
     }
 }

@@ -21,7 +21,7 @@ use gossip_gloomers_checker::history::History;
 use gossip_gloomers_checker::quote::{one_line, quote};
 
 use super::anomaly_table::{AnomalyRow, Disturbance};
-use super::check_outcome::{CheckResult, RECORDED_CRASH, outcomes_to_edn, violation};
+use super::check_outcome::{RECORDED_CRASH, outcomes_to_edn, violation};
 use super::coverage::{self, CoverageGap};
 use super::{
     Assessment, Check, CheckOutcome, Note, Results, Standard, Subject, finality, result_checks, results, stored_notes,
@@ -41,7 +41,7 @@ pub struct StoredRules {
     /// Whether client programs produced the history in a test of gloomers.
     pub has_client_programs: bool,
     /// The findings that the history's run recorded and that count again.
-    pub run_findings: Vec<RunFinding>,
+    pub run_findings: Vec<CheckOutcome>,
     /// The check that failed the history's run. A lack of coverage cannot replace that failure.
     pub failed_check: Option<Check>,
     /// Whether the run did not fail although it saw the findings of the strict check. Missing writes then had an excuse
@@ -49,36 +49,17 @@ pub struct StoredRules {
     pub has_excused_losses: bool,
 }
 
-/// A finding of a strict check that needs more than a history, as a run recorded it.
-#[derive(Debug, Clone)]
-pub struct RunFinding {
-    /// The name of the check, or `None` for a crash.
-    pub check: Option<String>,
-    /// The verdict of the check.
-    pub verdict: Verdict,
-    /// The reason why the check did not pass.
-    pub why: String,
-}
-
-impl RunFinding {
-    /// Returns a check that repeats the recorded finding.
-    fn outcome(&self) -> CheckOutcome {
-        let why = one_line(&self.why);
-        let finding = match &self.check {
-            Some(check) => violation("recorded", format!("as recorded by the run's {} check: {why}", quote(check))),
-            None => violation(RECORDED_CRASH, why.into_owned()),
-        };
-        CheckOutcome { result: self.verdict.into(), ..CheckOutcome::of(Check::Run, &[finding], &[]) }
+impl CheckOutcome {
+    /// Returns the outcome that repeats the finding which a run has recorded for the check with this `name`.
+    pub fn recorded(name: &str, found: Verdict, why: &str) -> Self {
+        let sentence = format!("as recorded by the run's {} check: {}", quote(name), one_line(why));
+        Self { found, ..Self::of(Check::Run, &[violation("recorded", sentence)], &[]) }
     }
-}
 
-/// The judgement of a stored history.
-#[derive(Debug)]
-pub struct StoredJudgement {
-    /// The checks and the verdict.
-    pub assessment: Assessment,
-    /// Notes that help the user interpret the verdict.
-    pub notes: Vec<Note>,
+    /// Returns the outcome that repeats the crash which a run has recorded.
+    pub fn recorded_crash(description: &str) -> Self {
+        Self::of(Check::Run, &[violation(RECORDED_CRASH, one_line(description).into_owned())], &[])
+    }
 }
 
 /// Judges a stored history; `counts` are the message counts of its run, if they are known.
@@ -88,7 +69,7 @@ pub fn judge_stored(
     options: &CheckerOptions,
     counts: Option<&Counts>,
     rules: &StoredRules,
-) -> StoredJudgement {
+) -> Assessment {
     let report = results::report(workload, history, options);
     let mut results = Results::with_report(workload, report, history, options, counts);
     results.added.extend(results::checker_report(rules.checker.as_deref(), history, &options.budget));
@@ -106,7 +87,7 @@ pub fn judge_stored(
         excuse_losses(&mut checks);
     }
 
-    let run_findings = rules.run_findings.iter().map(RunFinding::outcome);
+    let run_findings = rules.run_findings.clone();
     if options.is_partial {
         checks.extend(run_findings);
         keep_final_and_requested(&mut checks, standard);
@@ -116,16 +97,16 @@ pub fn judge_stored(
         checks.extend(run_findings);
     }
 
-    StoredJudgement { assessment: Assessment::new(results, checks, standard, None), notes }
+    Assessment { notes, ..Assessment::new(results, checks, standard, None) }
 }
 
 /// Leaves the strict check undecided if it has found only that writes are missing.
 fn excuse_losses(checks: &mut [CheckOutcome]) {
     let is_loss = |anomaly: &AnomalyKind| AnomalyRow::of(*anomaly).may_follow(Disturbance::Muting);
     for outcome in checks {
-        let has_failed = outcome.check == Check::Gloomers && outcome.result == CheckResult::Failed;
+        let has_failed = outcome.check == Check::Gloomers && outcome.has_failed();
         if has_failed && outcome.anomalies.iter().all(is_loss) {
-            outcome.result = CheckResult::Undecided;
+            outcome.found = Verdict::Unknown;
         }
     }
 }
@@ -229,24 +210,24 @@ fn replace_stats_with_note(checks: &mut Vec<CheckOutcome>, notes: &mut Vec<Note>
     }
 }
 
-impl StoredJudgement {
+impl Assessment {
     /// Returns whether the history passes every check except Maelstrom's statistics rule.
     pub fn fails_only_stats(&self) -> bool {
-        self.assessment.not_passed().map(|outcome| outcome.check).eq([Check::Stats])
+        self.not_passed().map(|outcome| outcome.check).eq([Check::Stats])
     }
 
     /// Returns the reason why the history's values are ambiguous, if that kept the checker from a verdict.
     pub fn ambiguity(&self) -> Option<&CheckError> {
-        self.assessment.results.check_error().filter(|error| matches!(error, CheckError::Ambiguous(_)))
+        self.results.check_error().filter(|error| matches!(error, CheckError::Ambiguous(_)))
     }
 
-    /// Returns the full results map. `name` identifies the history.
-    pub fn to_edn(&self, name: &str) -> Value {
-        let Assessment { results, strict_findings, verdict, .. } = &self.assessment;
+    /// Returns the results map of `gloomers check`. `name` identifies the history.
+    pub fn to_check_edn(&self, name: &str) -> Value {
+        let Assessment { results, strict_findings, verdict, .. } = self;
         let judged = Value::record([
             ("history", Value::str(name)),
             ("maelstrom-valid?", results.maelstrom_verdict().unwrap_or(Verdict::Unknown).to_value()),
-            ("findings", outcomes_to_edn(self.assessment.not_passed())),
+            ("findings", outcomes_to_edn(self.not_passed())),
             // A test stores these under `strict-findings` instead; see `docs/reference.md`.
             ("warnings", outcomes_to_edn(strict_findings)),
             ("remarks", Value::lines(self.notes.iter().map(ToString::to_string).collect())),

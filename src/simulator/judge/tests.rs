@@ -159,7 +159,7 @@ fn a_register_that_declines_every_cas_is_excused_only_in_a_short_test() {
 #[test]
 fn a_test_without_operations_is_unknown() {
     let idle = assessed(&TestConfig { rate: 0.0, ..config(WorkloadKind::Echo, Rules::default()) });
-    assert_eq!((idle.verdict, idle.conclusion().word), (Verdict::Unknown, "unknown"));
+    assert_eq!((idle.verdict, idle.word()), (Verdict::Unknown, "unknown"));
 }
 
 #[test]
@@ -265,10 +265,10 @@ fn nodes_that_serve_nothing_pass_no_plan() {
         let (pause, resume) = ((4, "pause n1"), (6, "resume"));
         for steps in [&[(5, request)][..], &[pause, (5, request), resume], &[pause, resume]] {
             let healthy = assessed(&planned(workload, steps));
-            assert_eq!(healthy.conclusion().exit_status, 0, "{workload:?}, {steps:?}: {:?}", healthy.checks);
+            assert_eq!(healthy.exit_status(), 0, "{workload:?}, {steps:?}: {:?}", healthy.checks);
             for how in [Breakdown::Ignores, Breakdown::Replies { code: 11 }, Breakdown::Replies { code: 13 }] {
                 let dead = assessed(&breaking(planned(workload, steps), how, |_| true));
-                assert_eq!(dead.conclusion().exit_status, 1, "{workload:?}, {steps:?}, {how:?}: {:?}", dead.checks);
+                assert_eq!(dead.exit_status(), 1, "{workload:?}, {steps:?}, {how:?}: {:?}", dead.checks);
             }
         }
     }
@@ -346,7 +346,9 @@ fn a_test_that_is_interrupted_in_any_phase_has_no_verdict() {
     for phase in [Phase::Recovering, Phase::Final, Phase::Observing] {
         let outcome = execute(&config, &HostResources::default(), &mut Interrupter { phase, is_raised: false });
         let assessment = assess(&outcome.expect("the test has started"), &config, SearchBudget::default());
-        let Conclusion { word, exit_status, closing_line, .. } = assessment.conclusion();
-        assert!((word, exit_status) == ("none", 130) && closing_line.starts_with("Interrupted"), "{phase:?}");
+        assert_eq!((assessment.word(), assessment.exit_status()), ("none", 130), "{phase:?}");
+        assert!(assessment.closing_line().starts_with("Interrupted"), "{phase:?}");
+        // Only the last of these phases follows the history.
+        assert_eq!(assessment.results.maelstrom_verdict().is_some(), phase == Phase::Observing, "{phase:?}");
     }
 }

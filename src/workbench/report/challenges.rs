@@ -9,7 +9,7 @@ mod table;
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_simulator::config::ChallengeLimits;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Results, RunStanding};
+use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, RequiredBy, Results};
 use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::workload::WorkloadKind;
@@ -379,15 +379,20 @@ impl<'a> GradeReasons<'a> {
     }
 }
 
-/// Returns the judge's grade of a run, and the check that explains the grade, if it needs an explanation.
+/// Grades a run by its most serious finding, even if the run ended early. Also returns the check that explains the
+/// grade, if it needs an explanation.
 fn grade_with_check(assessment: &Assessment) -> (Grade, Option<&CheckOutcome>) {
-    match assessment.standing() {
-        RunStanding::Met => (Grade::Met, unmeasured_limit(assessment)),
+    if let Some(outcome) = assessment.failed().find(|it| it.check.row().required_by == RequiredBy::Maelstrom) {
+        return (Grade::Invalid, Some(outcome));
+    }
+    // A cause has a lower rank than its effects, so this picks the most likely cause.
+    if let Some(outcome) = assessment.failed_or_cut_short().min_by_key(|it| it.check.row().rank) {
         // A missed limit needs no explanation, because the table shows it beside the metric.
-        RunStanding::Missed(outcome) if outcome.check == Check::Limits => (Grade::Missed, None),
-        RunStanding::Missed(outcome) => (Grade::Missed, Some(outcome)),
-        RunStanding::Invalid(outcome) => (Grade::Invalid, Some(outcome)),
-        RunStanding::Unknown(outcome) => (Grade::Unknown, Some(outcome)),
+        return (Grade::Missed, if outcome.check == Check::Limits { None } else { Some(outcome) });
+    }
+    match assessment.not_passed().next() {
+        Some(outcome) => (Grade::Unknown, Some(outcome)),
+        None => (Grade::Met, unmeasured_limit(assessment)),
     }
 }
 

@@ -1,9 +1,9 @@
 //! Tests how much evidence the check of replication needs.
 
+use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::check::testing::history;
 
 use super::*;
-use crate::judge::CheckResult::{self, Failed, Passed, Undecided};
 use crate::runner::RequestRecord;
 use crate::workload::WorkloadKind;
 
@@ -36,7 +36,7 @@ impl Case {
         history(&start.into_iter().chain(reads).collect::<Vec<_>>())
     }
 
-    fn result(&self) -> CheckResult {
+    fn verdict(&self) -> Verdict {
         let request = |node, sent| RequestRecord {
             node: Some(node),
             f: Some("txn"),
@@ -59,25 +59,25 @@ impl Case {
         let nodes = TestConfig::numbered_nodes(2);
         let config =
             TestConfig { workload: WorkloadKind::TxnRwRegister, nodes, concurrency: 2, ..TestConfig::default() };
-        check(&outcome, &config).result
+        check(&outcome, &config).verdict()
     }
 }
 
 #[test]
 fn a_node_fails_only_after_enough_reads_on_other_nodes_and_enough_time_of_its_own() {
-    assert_eq!(ONE_DIRECTION.result(), Failed);
-    assert_eq!(Case { reads_on_n0: (MIN_READS - 1, "nil"), ..ONE_DIRECTION }.result(), Passed);
+    assert_eq!(ONE_DIRECTION.verdict(), Verdict::False);
+    assert_eq!(Case { reads_on_n0: (MIN_READS - 1, "nil"), ..ONE_DIRECTION }.verdict(), Verdict::True);
     let too_little_time = MIN_TIME_TO_REPLICATE.saturating_sub(Duration::from_millis(1));
-    assert_eq!(Case { time_after_write: too_little_time, ..ONE_DIRECTION }.result(), Undecided);
+    assert_eq!(Case { time_after_write: too_little_time, ..ONE_DIRECTION }.verdict(), Verdict::Unknown);
 }
 
 #[test]
 fn a_write_is_replicated_if_another_node_has_read_it_or_has_it_after_the_test() {
-    assert_eq!(Case { reads_on_n0: (MIN_READS, "2"), ..ONE_DIRECTION }.result(), Passed);
-    assert_eq!(Case { final_values: [Some(2); 2], ..ONE_DIRECTION }.result(), Passed);
+    assert_eq!(Case { reads_on_n0: (MIN_READS, "2"), ..ONE_DIRECTION }.verdict(), Verdict::True);
+    assert_eq!(Case { final_values: [Some(2); 2], ..ONE_DIRECTION }.verdict(), Verdict::True);
 }
 
 #[test]
 fn a_node_whose_writes_were_all_overwritten_may_have_replicated_them() {
-    assert_eq!(Case { final_values: [Some(7); 2], ..ONE_DIRECTION }.result(), Passed);
+    assert_eq!(Case { final_values: [Some(7); 2], ..ONE_DIRECTION }.verdict(), Verdict::True);
 }

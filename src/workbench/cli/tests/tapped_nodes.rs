@@ -58,7 +58,7 @@ pub(super) fn run_and_check(config: &TestConfig) -> Verdict {
         has_one_node: config.nodes.len() == 1,
         ..CheckerOptions::default()
     };
-    judge_stored(config.workload, &outcome.history, &options, None, &StoredRules::default()).assessment.verdict
+    judge_stored(config.workload, &outcome.history, &options, None, &StoredRules::default()).verdict
 }
 
 /// Returns the built-in nodes of a test, behind a tap.

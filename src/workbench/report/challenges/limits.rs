@@ -42,7 +42,7 @@ impl LimitsOutcome {
                 challenge: name,
                 comparisons: metrics.against(limits).collect(),
                 is_met: is_within_limits && is_valid,
-                despite_limits: if is_within_limits && !is_valid { Some(assessment.conclusion().word) } else { None },
+                despite_limits: if is_within_limits && !is_valid { Some(assessment.word()) } else { None },
             });
         }
         outcomes

@@ -10,8 +10,8 @@ use std::path::Path;
 use std::str::FromStr;
 
 use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_simulator::judge::Results;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
+use gossip_gloomers_simulator::judge::{Assessment, Results};
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 use tz::UtcDateTime;
@@ -60,7 +60,7 @@ impl IndexRow {
             [total.ok, total.fail, total.info]
         };
         Self {
-            verdict: run.assessment.map_or(CRASHED, |it| it.conclusion().word).to_owned(),
+            verdict: run.assessment.map_or(CRASHED, Assessment::word).to_owned(),
             tested: Some(describe_tested(run.config)),
             challenge: run.challenge.map(str::to_owned),
             seed: run.config.seed,
