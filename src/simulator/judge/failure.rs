@@ -24,7 +24,10 @@ pub struct Failure {
     pub kinds: Vec<FailureKind>,
     /// The other names of the first kind.
     pub aliases: Aliases,
-    pub signature: Signature,
+    /// The part of the judge that found the failure.
+    source: KindSource,
+    /// The names of the anomalies or the crashes as they were found. A kind may shorten, merge or refine them.
+    anomalies: Vec<String>,
     /// A one-line description.
     pub description: String,
 }
@@ -57,6 +60,11 @@ impl Signature {
 }
 
 impl Failure {
+    /// Returns the form in which a file stores the failure.
+    pub fn signature(&self) -> Signature {
+        Signature::new(self.source.name(), &self.anomalies)
+    }
+
     /// Converts the outcome of a failed check into a failure.
     pub fn of_check(outcome: &CheckOutcome) -> Self {
         let check = outcome.check;
@@ -73,7 +81,8 @@ impl Failure {
         Self {
             kinds: outcome.kinds(),
             aliases,
-            signature: Signature::new(check.name(), anomalies),
+            source: KindSource::Check(check),
+            anomalies: anomalies.into_iter().map(str::to_owned).collect(),
             description: format!("{prefix}{}", truncate_chars(&outcome.why, MAX_QUOTE)),
         }
     }
@@ -99,11 +108,11 @@ impl Failure {
 
     /// Returns the failure of at least one crash.
     pub fn of_identities(crashes: &[CrashIdentity], description: String) -> Self {
-        let signature = Signature::new(KindSource::Crash.name(), crashes.iter().map(ToString::to_string));
         Self {
             kinds: crashes.iter().map(FailureKind::of_crash).collect(),
             aliases: Aliases::default(),
-            signature,
+            source: KindSource::Crash,
+            anomalies: crashes.iter().map(ToString::to_string).collect(),
             description,
         }
     }
@@ -122,15 +131,16 @@ impl Failure {
     /// Returns the failure of a test that ended with `error`.
     pub fn of_error(error: &TestError) -> Self {
         let (anomaly, description) = describe_error(error);
-        let signature = Signature::new(KindSource::Start.name(), [anomaly]);
-        let general = FailureKind::new(KindSource::Start, anomaly);
-        let Some(crash) = FailureKind::of_unready(KindSource::Start, error) else {
-            return Self { kinds: vec![general], aliases: Aliases::default(), signature, description };
-        };
-
+        let source = KindSource::Start;
+        let general = FailureKind::new(source, anomaly);
         // A stack trace gives a more specific kind, and `--known` still accepts the general one.
-        let aliases = Aliases { former_name: Some(general), caller_name: None };
-        Self { kinds: vec![crash], aliases, signature, description }.with_caller_name(error)
+        let (kind, former_name) = match FailureKind::of_unready(source, error) {
+            Some(crash) => (crash, Some(general)),
+            None => (general, None),
+        };
+        let aliases = Aliases { former_name, caller_name: None };
+        Self { kinds: vec![kind], aliases, source, anomalies: vec![anomaly.to_owned()], description }
+            .with_caller_name(error)
     }
 
     /// Adds the alias of a node that crashed in an installed package before it was ready, if `error` describes one.

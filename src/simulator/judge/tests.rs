@@ -119,7 +119,7 @@ fn a_cluster_that_still_reads_but_no_longer_writes_makes_no_progress() {
     for (workload, anomaly) in [(Broadcast, of_nodes), (GCounter, of_nodes), (Kafka, of_cluster), (LinKv, of_cluster)] {
         let is_write = |kind: &str| matches!(kind, "broadcast" | "add" | "send" | "write" | "cas");
         let broken = assessed(&breaking(config(workload, SWARM), Breakdown::Replies { code: 11 }, is_write));
-        let signature = broken.failure().map(|failure| failure.signature);
+        let signature = broken.failure().map(|failure| failure.signature());
         assert_eq!(signature, Some(Signature::new("progress", [anomaly])), "{workload:?}");
     }
 }

@@ -100,7 +100,7 @@ impl FailedCase {
         Self {
             case: SwarmCase::of(config, replay),
             failure: failure.to_string(),
-            signature: Some(failure.signature.clone()),
+            signature: Some(failure.signature()),
             kinds,
             is_unchecked: false,
             operations: Some(outcome.history.invocation_count()),

@@ -5,7 +5,7 @@ use gossip_gloomers_diagnosis::findings::{MAX_CAUSE_LINES, MAX_LINES};
 use gossip_gloomers_diagnosis::regression::Regression;
 use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_diagnosis::words::list;
-use gossip_gloomers_simulator::judge::{Failure, FailureKind, KnownKinds, Signature};
+use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds, Signature};
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::network::MessageFault;
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -93,7 +93,7 @@ impl ShrunkCase {
         known: &KnownKinds,
     ) -> Option<Self> {
         let Shrunk { minimal, early_stop, runs, .. } = shrunk;
-        let Failure { kinds, signature, description: failure, .. } = minimal.failure.clone()?;
+        let failure = minimal.failure.as_ref()?;
         let config = &minimal.config;
         let plan = config.scenario.to_toml();
 
@@ -107,9 +107,9 @@ impl ShrunkCase {
 
         Some(Self {
             case: SwarmCase::of(config, &replay.with_plan(&plan)),
-            failure,
-            signature: Some(signature),
-            kinds,
+            failure: failure.to_string(),
+            signature: Some(failure.signature()),
+            kinds: failure.kinds.clone(),
             tries: *runs,
             extra_faults: needed_faults,
             untried_faults,

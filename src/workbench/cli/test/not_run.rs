@@ -7,7 +7,7 @@ use gossip_gloomers_checker::terminal::write_line;
 use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_simulator::cluster::Halt;
 use gossip_gloomers_simulator::cluster::crash_output::excerpt_with_context;
-use gossip_gloomers_simulator::judge::Judgement;
+use gossip_gloomers_simulator::judge::Failure;
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{TestConfig, TestError, culprit};
 
@@ -35,8 +35,8 @@ pub(in crate::cli) fn report_error(
     let places = find_source_places(config, error);
 
     let details = details(error, &places);
-    let signature = Judgement::of_error(error).failure().map(|it| it.signature);
-    let aborted = AbortedTest { config, reason: &error.to_string(), signature: signature.as_ref(), details: &details };
+    let signature = Failure::of_error(error).signature();
+    let aborted = AbortedTest { config, reason: &error.to_string(), signature: Some(&signature), details: &details };
     aborted.write_files(report);
     if report.json {
         writeln!(output.writer, "{}", aborted.to_json())?;

@@ -11,7 +11,7 @@ use gossip_gloomers_runtime::wire::PADDING;
 use gossip_gloomers_simulator::cluster::simulated::{
     SimulatedCluster, StartParams, cluster_with_disks, cluster_with_factory,
 };
-use gossip_gloomers_simulator::judge::{Aliases, Failure, Signature};
+use gossip_gloomers_simulator::judge::Signature;
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::runner::NodeSource;
 use gossip_gloomers_simulator::workload::WorkloadKind;
@@ -58,7 +58,7 @@ fn assert_shrunk_reproducibly(swarm: &Swarm, found: &SwarmReport) {
     let (first, printed) = first.unwrap_or_else(|| panic!("the swarm did not find the bug\n{found}"));
     let config = swarm.config(first.case.seed);
     let kind = printed.kind.as_ref().expect("a new report has kinds");
-    assert_eq!(failure(&config).map(|failure| failure.signature), first.signature);
+    assert_eq!(failure(&config).and_then(|failed| failed.signature), first.signature);
 
     let Shrunk { minimal, runs, .. } =
         shrink_kind([(config.clone(), swarm.replay.clone())], kind, MIN_NODES, &|| false).expect("it is shrunk").shrunk;
@@ -68,9 +68,11 @@ fn assert_shrunk_reproducibly(swarm: &Swarm, found: &SwarmReport) {
         "{printed:?}"
     );
 
-    // A swarm's report has no aliases.
-    let expected = minimal.failure.clone().map(|failure| Failure { aliases: Aliases::default(), ..failure });
-    assert_eq!(failure(&minimal.config), expected, "{found}");
+    let expected = minimal.failure.as_ref().expect("the minimal test fails");
+    let failed = failure(&minimal.config).expect("the minimal test fails again");
+    let kinds: Vec<_> = failed.kinds.into_iter().map(|it| it.kind).collect();
+    assert_eq!((&kinds, &failed.failure), (&expected.kinds, &expected.description), "{found}");
+    assert_eq!(failed.signature, Some(expected.signature()), "{found}");
     let replayed = run_and_judge(&minimal.config, None, &|_, _| false, &|| false).expect("the test is never canceled");
     assert!(kind.find(&replayed.outcome, &replayed.judgement).is_some(), "{found}");
 }
