@@ -167,13 +167,13 @@ fn candidate_seed(shrinker_seed: u64, index: usize, earlier_runs: u32) -> u64 {
 /// Returns whether a run has the target's failure, and not another bug of the same kind.
 fn is_hit(target: &RegressionTarget, config: &TestConfig, JudgedRun { outcome, judgement }: JudgedRun) -> bool {
     // Reject a complete run in which a required step had no effect. Once the bug is fixed, such a run would be
-    // undecided instead of passing.
+    // unknown instead of passing.
     let has_missed_step = outcome.extended.missed_step.is_some() && outcome.extended.settled_at.is_none();
     if has_missed_step || target.kind.find(&outcome, &judgement).is_none() {
         return false;
     }
 
-    // `gloomers regress` may leave a run undecided despite its failure, for example if the nodes refused every write.
+    // `gloomers regress` may leave a run unknown despite its failure, for example if the nodes refused every write.
     let verdict = RunVerdict::of(config, &outcome, &judgement, &target.needs, &KnownKinds::default());
     if verdict.failure().is_none() {
         return false;
@@ -209,7 +209,7 @@ mod tests {
     "#;
 
     #[test]
-    fn a_trial_that_regress_would_leave_undecided_does_not_count_as_failed() {
+    fn a_trial_that_regress_would_leave_unknown_does_not_count_as_failed() {
         let nodes = TestConfig::numbered_nodes(2);
         let scenario = Scenario::parse(REFUSED_WRITE, &nodes).expect("a valid plan").scenario;
         let config = TestConfig {

@@ -57,7 +57,7 @@ fn the_25_processes_of_challenge_3d_lose_no_value() {
     let shell = Shell::new();
     let timeouts = format!("--init-timeout {0} --client-timeout {0}", HANG_LIMIT.as_secs());
     let line = format!("gloomers test -w broadcast --node-count 25 --rate 100 --latency 100 {timeouts}");
-    // A run without enough operations is undecided.
+    // A run without enough operations is unknown.
     let is_decided = |outcome: &Outcome| outcome.status != 2;
     let Outcome { status, text: report, .. } =
         with_slack(|slack| shell.0.shell(&format!("{line} --time-limit {}", 3 * slack)), is_decided);

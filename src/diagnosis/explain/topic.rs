@@ -120,11 +120,13 @@ impl Topic {
 
     /// Returns the label that precedes the explanation's title in a printed report.
     #[must_use]
-    pub const fn label(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         if self.is_unsuccessful() {
             "unsuccessful"
         } else if matches!(self, Self::Impossible) {
             "impossible reply"
+        } else if matches!(self, Self::Anomaly("undecided")) {
+            "unknown"
         } else {
             self.name()
         }

@@ -14,8 +14,8 @@ use crate::explain::{Explanation, Hint, ObservedSymptom, StallFailure, Topic, fa
 #[derive(Debug, Clone)]
 pub(crate) struct ShrinkGoal {
     pub(crate) kind: FailureKind,
-    /// Whether the kind is only that of an undecided check, because the run has no failure.
-    is_undecided: bool,
+    /// Whether the kind is only that of a check with an unknown verdict, because the run has no failure.
+    is_unknown: bool,
     /// Whether the explanation must be the one that a report shows first. If not, other failures may come and go.
     must_lead_report: bool,
     /// Whether a node crashed in the original run. Otherwise none may crash during a variant's history.
@@ -42,8 +42,8 @@ impl ShrinkGoal {
         let failed_kind = wanted.or_else(|| reported_kind(&failures, leading.as_ref(), test));
         let kind = match failed_kind {
             Some(kind) => kind.clone(),
-            // No check failed, but one may be undecided because of the nodes.
-            None => undecided_kind(leading.as_ref()?, judgement)?,
+            // No check failed, but one may be unknown because of the nodes.
+            None => unknown_kind(leading.as_ref()?, judgement)?,
         };
         // No smaller test can show a failure that is judged over the whole run.
         if kind.needs(Premise::WholeRun) {
@@ -56,7 +56,7 @@ impl ShrinkGoal {
 
         let goal = Self {
             kind,
-            is_undecided: failed_kind.is_none(),
+            is_unknown: failed_kind.is_none(),
             must_lead_report,
             has_crash: judgement.assessment().is_none(),
             topic: finding.topic,
@@ -69,8 +69,8 @@ impl ShrinkGoal {
     /// Returns whether a run has the goal's kind of failure. Only the verdicts are examined, which is cheaper than
     /// explaining the run.
     pub(super) fn fits(&self, outcome: &Outcome, judgement: &Judgement) -> bool {
-        if self.is_undecided {
-            // The original run only left the check undecided, so any verdict other than a pass matches.
+        if self.is_unknown {
+            // The original run only left the check unknown, so any verdict other than a pass matches.
             let Some(assessment) = judgement.assessment() else { return false };
             let mut checks = assessment.checks.iter().chain(&assessment.strict_findings);
             return checks.any(|it| self.kind.is_of(&[it.check]) && it.verdict() != Verdict::True);
@@ -110,7 +110,7 @@ impl ShrinkGoal {
     /// consists only of its worst moments.
     pub(super) fn is_statistical(&self) -> bool {
         let lacks_successes = self.kind.is_of(&[Check::Evidence]) && self.topic.is_unsuccessful();
-        !self.is_undecided && (self.kind.is_of(&[Check::Stats]) || lacks_successes)
+        !self.is_unknown && (self.kind.is_of(&[Check::Stats]) || lacks_successes)
     }
 }
 
@@ -178,11 +178,11 @@ fn explain_kind(kind: &FailureKind, test: &FinishedTest<'_>, judgement: &Judgeme
     Some(best.cloned().unwrap_or_else(|| failed_check(&evidence, description)))
 }
 
-/// For a run without a failed check, returns the first undecided check as the failure kind to preserve.
+/// For a run without a failed check, returns the first check that did not pass as the failure kind to preserve.
 ///
 /// Returns `None` if neither the check nor the report's `leading` explanation points at the nodes. The test may then
 /// just have been too short, too large, or too disturbed by its faults.
-fn undecided_kind(leading: &Explanation, judgement: &Judgement) -> Option<FailureKind> {
+fn unknown_kind(leading: &Explanation, judgement: &Judgement) -> Option<FailureKind> {
     let assessment = judgement.assessment()?;
     // The check `plan` only says that a step had no effect, which is no misbehavior of the nodes.
     let check = assessment.not_passed().map(|it| it.check).find(|check| *check != Check::Plan)?;

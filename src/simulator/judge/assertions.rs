@@ -126,7 +126,7 @@ mod tests {
     use crate::cluster::assertions::testing::reported;
 
     #[test]
-    fn a_violation_fails_and_a_test_that_may_have_missed_one_is_undecided() {
+    fn a_violation_fails_and_a_test_that_may_have_missed_one_is_unknown() {
         let verdict = |condition, is_only_checker, has_unreadable_assertion| {
             let mut assertions = reported(&[(Kind::Always, "m", condition)]);
             assertions.has_unreadable_assertion = has_unreadable_assertion;

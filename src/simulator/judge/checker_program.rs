@@ -33,6 +33,9 @@ const MAX_LINES: usize = 20;
 /// The anomaly name that the JSON of explanations, and thus the HTML report, uses for the result of the experiments.
 const RESERVED_NAME: &str = "cause";
 
+/// The name under which files store the finding of a program that gave no verdict.
+const UNKNOWN_VERDICT: &str = "undecided";
+
 /// The JSON object that a checker program prints.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -142,7 +145,7 @@ impl CheckerReport {
         }
 
         let message = format!("the checker program {error}");
-        let anomalies = vec![Cases::single("undecided", message.clone(), details)];
+        let anomalies = vec![Cases::single(UNKNOWN_VERDICT, message.clone(), details)];
         Self { verdict: Verdict::Unknown, anomalies, error: Some(message), stderr }
     }
 
@@ -155,6 +158,8 @@ impl CheckerReport {
                 Some(cause) => format!("{title}; it wrote to stderr: {cause}"),
                 None => title.clone(),
             }
+        } else if anomaly == UNKNOWN_VERDICT && count == 1 {
+            title.clone()
         } else if count == 1 {
             format!("{anomaly}: {title}")
         } else {
@@ -205,7 +210,7 @@ fn parse_answer(text: &str) -> Result<Answer, AnswerError> {
 fn placeholder_findings(verdict: Verdict) -> Vec<Cases> {
     let anomaly = match verdict {
         Verdict::True => return Vec::new(),
-        Verdict::Unknown => "undecided",
+        Verdict::Unknown => UNKNOWN_VERDICT,
         Verdict::False => "invalid",
     };
     let title = format!("the checker program answered \"{}\" and gave no findings", verdict.word());

@@ -30,7 +30,7 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutco
 
 fn not_checked(reason: &str) -> CheckOutcome {
     let why = format!("it was not checked whether a majority serves requests, because {reason}");
-    CheckOutcome::undecided(Check::Majority, "not-checked", why)
+    CheckOutcome::unknown(Check::Majority, "not-checked", why)
 }
 
 /// Returns a remark that names the minorities of a passed check, or a stall that the test allows.

@@ -58,7 +58,7 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig) -> CheckOutcome {
         let why = format!(
             "{finding}, but that node had little time without a fault; try another seed, or raise --time-limit"
         );
-        result = CheckOutcome::undecided(Check::Replication, "not-checked", why);
+        result = CheckOutcome::unknown(Check::Replication, "not-checked", why);
     }
     result
 }

@@ -17,7 +17,7 @@ pub enum RunVerdict {
         has_idle_partition: bool,
     },
     Failed(Failure),
-    Undecided {
+    Unknown {
         reason: String,
         /// Whether the user's checker gave no usable answer, an assertion or a fact could not be read, or a failure in
         /// real time did not recur. That may hide the very failure that shows a bug, so other runs cannot make up for
@@ -36,7 +36,7 @@ impl RunVerdict {
         known: &KnownKinds,
     ) -> Self {
         if let Some(NoVerdict { reason, is_broken }) = outcome.extended.no_verdict.clone() {
-            return Self::Undecided { reason, is_broken };
+            return Self::Unknown { reason, is_broken };
         }
 
         let (known_failures, new_failures): (Vec<_>, Vec<_>) = failures_by_kind(outcome, judgement)
@@ -54,7 +54,7 @@ impl RunVerdict {
             && needs.contains(&Need::Write)
             && let Some(reason) = Need::Write.missing(config, mode, outcome)
         {
-            return Self::Undecided { reason, is_broken: false };
+            return Self::Unknown { reason, is_broken: false };
         }
 
         // Prefer the failure that a plain test would report, unless that may be a known one.
@@ -76,15 +76,15 @@ impl RunVerdict {
     ) -> Self {
         let Some(assessment) = judgement.assessment() else {
             let (kind, _) = known_failures.first().expect("a run without an assessment has a failure");
-            return Self::Undecided { reason: describe_hiding(kind), is_broken: false };
+            return Self::Unknown { reason: describe_hiding(kind), is_broken: false };
         };
 
         let mode = Mode::of(config);
         let doubt = hiding_failure(outcome, known_failures)
-            .or_else(|| undecided_check(outcome, assessment))
+            .or_else(|| unknown_check(outcome, assessment))
             .or_else(|| missing_exercise(config, mode, outcome, needs));
         match doubt {
-            Some(reason) => Self::Undecided { reason, is_broken: assessment.results.has_broken_check() },
+            Some(reason) => Self::Unknown { reason, is_broken: assessment.results.has_broken_check() },
             None => Self::Passed { has_idle_partition: mode.is_plan && !idle_partition_ends(outcome).is_empty() },
         }
     }
@@ -120,14 +120,14 @@ fn describe_hiding(known: &FailureKind) -> String {
 }
 
 /// Describes a check that could not decide, preferably one that the user has written.
-fn undecided_check(outcome: &Outcome, assessment: &Assessment) -> Option<String> {
-    let undecided: Vec<_> = assessment.not_passed().filter(|it| it.verdict() == Verdict::Unknown).collect();
-    let users_check = undecided.iter().find(|it| it.check.row().required_by == RequiredBy::User);
-    if let Some(check) = users_check.or(undecided.first()) {
+fn unknown_check(outcome: &Outcome, assessment: &Assessment) -> Option<String> {
+    let unknown: Vec<_> = assessment.not_passed().filter(|it| it.verdict() == Verdict::Unknown).collect();
+    let users_check = unknown.iter().find(|it| it.check.row().required_by == RequiredBy::User);
+    if let Some(check) = users_check.or(unknown.first()) {
         return Some(check.reason());
     }
 
-    // A check of facts or assertions with a known violation counts as failed, not as undecided, although the input
+    // A check of facts or assertions with a known violation counts as failed, not as unknown, although the input
     // that it could not read may hide a new violation.
     describe_unreadable_input(outcome, assessment)
 }

@@ -100,7 +100,7 @@ pub fn judge_stored(
     Assessment { notes, ..Assessment::new(results, checks, standard, None) }
 }
 
-/// Leaves the strict check undecided if it has found only that writes are missing.
+/// Leaves the strict check unknown if it has found only that writes are missing.
 fn excuse_losses(checks: &mut [CheckOutcome]) {
     let is_loss = |anomaly: &AnomalyKind| AnomalyRow::of(*anomaly).may_follow(Disturbance::Muting);
     for outcome in checks {
@@ -120,7 +120,7 @@ fn keep_final_and_requested(checks: &mut Vec<CheckOutcome>, standard: Standard) 
 
 /// Adjusts the checks of a finished history that may contain too little for a verdict.
 ///
-/// Adds an undecided coverage check if the checker had nothing to check. Replaces Maelstrom's statistics check with a
+/// Adds an unknown verdict if the checker had nothing to check. Replaces Maelstrom's statistics check with a
 /// note if that check does not apply.
 fn review_coverage(
     checks: &mut Vec<CheckOutcome>,
@@ -146,7 +146,7 @@ fn review_coverage(
     }
 }
 
-/// Adds an undecided coverage check if the history gave the checker nothing to check, unless another check has already
+/// Adds an unknown verdict if the history gave the checker nothing to check, unless another check has already
 /// proved the history invalid.
 ///
 /// Also removes the workload's check if its only finding is an empty dependency graph. That shows a lack of coverage,
@@ -195,7 +195,7 @@ fn skips_stats(checks: &[CheckOutcome], results: &Results, rules: &StoredRules) 
         return false;
     }
 
-    // In these two cases the history is undecided. Failing the rule would turn that into exit status 1, which suggests
+    // In these two cases the verdict is unknown. Failing the rule would turn that into exit status 1, which suggests
     // that a violation was found.
     let lacks_coverage = checks.iter().any(|outcome| outcome.check == Check::Coverage);
     lacks_coverage || results.workload_as::<QueueReport>().is_some_and(QueueReport::may_have_lost)

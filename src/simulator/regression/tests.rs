@@ -133,7 +133,7 @@ fn a_test_passes_only_if_no_run_fails_and_enough_runs_pass() {
     let verdict = |letter| match letter {
         'p' => RunVerdict::Passed { has_idle_partition: false },
         'f' => RunVerdict::Failed(Failure::of_identities(&[CrashIdentity::default()], String::new())),
-        _ => RunVerdict::Undecided { reason: String::new(), is_broken: letter == 'b' },
+        _ => RunVerdict::Unknown { reason: String::new(), is_broken: letter == 'b' },
     };
     for (repetitions, runs, expected) in [
         (1, "p", Some((Verdict::True, 0))),

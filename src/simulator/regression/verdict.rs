@@ -7,7 +7,7 @@ use gossip_gloomers_checker::check::Verdict;
 use super::saved::RegressionTest;
 use crate::judge::{FailureKind, RunVerdict};
 
-/// The number of runs that must pass, if a test has that many. The others may be undecided, because with some seeds a
+/// The number of runs that must pass, if a test has that many. The others may be unknown, because with some seeds a
 /// step misses its message. The repetitions are chosen so that more than ten runs are expected to reach the bug.
 const MIN_PASSED: u32 = 7;
 /// At least one in this many runs must pass, too.
@@ -31,20 +31,20 @@ impl RegressionTest {
     /// Returns `None` if the verdicts end before the result is known.
     ///
     /// A failed or broken repetition decides at once. Otherwise the first pass stands for the test if enough
-    /// repetitions passed, and the first undecided one if not.
+    /// repetitions passed, and the first unknown one if not.
     pub fn decide<T>(&self, verdicts: impl IntoIterator<Item = (RunVerdict, T)>) -> Option<RegressionResult<T>> {
         let mut results = (0..).zip(verdicts).map(|(index, (verdict, data))| self.result_of_run(index, verdict, data));
         let mut passed = 0;
         let mut first_passed = None;
-        let mut first_undecided = None;
+        let mut first_unknown = None;
         for _ in 0..self.repetitions {
             let result = results.next()?;
             match result.run_verdict {
-                RunVerdict::Failed(_) | RunVerdict::Undecided { is_broken: true, .. } => {
+                RunVerdict::Failed(_) | RunVerdict::Unknown { is_broken: true, .. } => {
                     return Some(RegressionResult { passed, ..result });
                 }
-                RunVerdict::Undecided { .. } => {
-                    first_undecided.get_or_insert(result);
+                RunVerdict::Unknown { .. } => {
+                    first_unknown.get_or_insert(result);
                 }
                 RunVerdict::Passed { .. } => {
                     passed += 1;
@@ -61,8 +61,8 @@ impl RegressionTest {
             }
         }
 
-        // Every repetition passed or was undecided, so too few passes imply an undecided one.
-        let deciding = if passed >= self.needed_passes() { first_passed } else { first_undecided };
+        // Every repetition passed or was unknown, so too few passes imply an unknown one.
+        let deciding = if passed >= self.needed_passes() { first_passed } else { first_unknown };
         Some(RegressionResult { runs: self.repetitions, passed, ..deciding.expect("a test has at least one run") })
     }
 
@@ -87,7 +87,7 @@ impl<T> RegressionResult<T> {
         match self.run_verdict {
             RunVerdict::Passed { .. } => Verdict::True,
             RunVerdict::Failed(_) => Verdict::False,
-            RunVerdict::Undecided { .. } => Verdict::Unknown,
+            RunVerdict::Unknown { .. } => Verdict::Unknown,
         }
     }
 
@@ -96,7 +96,7 @@ impl<T> RegressionResult<T> {
         match self.run_verdict {
             RunVerdict::Passed { .. } => "passed",
             RunVerdict::Failed(_) => "failed",
-            RunVerdict::Undecided { .. } => "undecided",
+            RunVerdict::Unknown { .. } => "unknown",
         }
     }
 }
@@ -110,9 +110,9 @@ impl<T> fmt::Display for RegressionResult<T> {
                 f.write_str("only 1 run, which may miss a bug that depends on the seed")
             }
             RunVerdict::Passed { .. } if runs == passed => write!(f, "{runs} runs"),
-            RunVerdict::Passed { .. } => write!(f, "{runs} runs, {} of them undecided", runs - passed),
+            RunVerdict::Passed { .. } => write!(f, "{runs} runs, {} of them unknown", runs - passed),
             RunVerdict::Failed(failure) => write!(f, "seed {seed}: {failure}"),
-            RunVerdict::Undecided { reason, .. } => write!(f, "seed {seed}: {reason}"),
+            RunVerdict::Unknown { reason, .. } => write!(f, "seed {seed}: {reason}"),
         }?;
         if matches!(self.run_verdict, RunVerdict::Passed { has_idle_partition: true }) {
             write!(f, "; the plan's partition dropped no message in seed {seed}, so check the fix with a swarm too")?;

@@ -30,7 +30,7 @@ const MIN_ATTEMPTS: u32 = 6;
 /// The number of writes that must succeed.
 const MIN_WRITES: usize = 3;
 
-/// A majority that has served no read has stalled if it got this many, and is undecided otherwise. Long transactions
+/// A majority that has served no read has stalled if it got this many, and is unknown otherwise. Long transactions
 /// are rarely read-only, and the first few may come during the election.
 const MIN_READS: usize = 10;
 

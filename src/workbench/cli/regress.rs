@@ -34,7 +34,7 @@ use results::{RegressionOutcome, TestLine};
 
 const AFTER_HELP: &str = "A failed test in virtual time saves its regression test as regression.toml. The file has \
     the workload, the options and the plan, and says with how many seeds to run it.\n\n\
-    Exit status: 0 if every test passed, 1 if a test failed, 2 if a test was undecided, 254 for invalid arguments or \
+    Exit status: 0 if every test passed, 1 if a test failed, 2 if a test was unknown, 254 for invalid arguments or \
     files, 255 if a program is missing or a report cannot be written, 130 after Ctrl-C.";
 
 /// Run saved regression tests against a program

@@ -22,7 +22,7 @@ pub struct RegressionReport {
 }
 
 impl RegressionReport {
-    /// Returns whether every test passed. A test that is undecided has not passed.
+    /// Returns whether every test passed. A test that is unknown has not passed.
     #[must_use]
     pub const fn is_valid(&self) -> bool {
         self.is_valid

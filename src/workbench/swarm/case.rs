@@ -27,7 +27,7 @@ use super::exposure::Exposure;
 use super::failed::{FailedCase, KindFinding};
 use super::replay::Replay;
 use super::takeovers::LeaderCounts;
-use super::undecided::UndecidedCase;
+use super::unknown::UnknownCase;
 use crate::time_limit::time_limit;
 
 /// A search can end in a local minimum, so a plan with more operations than this is a reason to shrink another test.
@@ -60,7 +60,7 @@ pub struct CaseOutcome {
     /// The details of each of the failure's kinds, in the order of its findings.
     pub(super) kinds: Vec<KindDetails>,
     /// The reason why the verdict is unknown, if it is.
-    pub undecided_case: Option<UndecidedCase>,
+    pub unknown_case: Option<UnknownCase>,
     /// The faults that the run has met.
     pub exposure: Exposure,
     pub leaders: LeaderCounts,
@@ -119,7 +119,7 @@ impl CaseOutcome {
         config: &TestConfig,
         outcome: &Outcome,
         judgement: &Judgement,
-        undecided_case: Option<UndecidedCase>,
+        unknown_case: Option<UnknownCase>,
     ) -> Self {
         let valid_results = if judgement.verdict() == Verdict::True { judgement.results() } else { None };
         Self {
@@ -127,7 +127,7 @@ impl CaseOutcome {
             failure: None,
             plan: None,
             kinds: Vec::new(),
-            undecided_case,
+            unknown_case,
             exposure: Exposure::of(config, outcome, judgement),
             leaders: LeaderCounts::of(config, outcome),
             is_inexact: is_inexact(config, outcome),
@@ -150,7 +150,7 @@ impl CaseOutcome {
         let needs_whole_run = findings.iter().any(|it| it.kind.needs(Premise::WholeRun));
         let plan = if needs_whole_run { config.clone() } else { recorded_plan };
 
-        self.failure = Some(FailedCase { is_unchecked: self.undecided_case.is_some(), ..failed });
+        self.failure = Some(FailedCase { is_unchecked: self.unknown_case.is_some(), ..failed });
         self.plan = Some(Box::new(plan));
         self.kinds = KindDetails::of_findings(&findings, config, run);
     }
@@ -281,8 +281,8 @@ fn run_once(
 
     let verdict_ignoring = |kinds: &KnownKinds| RunVerdict::of(config, &run.outcome, &run.judgement, needs, kinds);
     let verdict = verdict_ignoring(known);
-    let undecided_case = UndecidedCase::of(config, replay, &verdict);
-    let mut outcome = CaseOutcome::measure(config, &run.outcome, &run.judgement, undecided_case);
+    let unknown_case = UnknownCase::of(config, replay, &verdict);
+    let mut outcome = CaseOutcome::measure(config, &run.outcome, &run.judgement, unknown_case);
 
     // A known failure does not fail the test, but the report still lists it.
     let unfiltered_verdict = verdict_ignoring(&KnownKinds::default());

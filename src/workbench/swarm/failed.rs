@@ -2,9 +2,10 @@
 
 use std::fmt;
 
+use gossip_gloomers_checker::check::BasicAnomaly;
 use gossip_gloomers_checker::words::singular_or_plural;
 use gossip_gloomers_simulator::judge::{
-    Aliases, Failure, FailureKind, Judgement, KindSource, KnownKinds, Signature, failures_by_kind,
+    Aliases, Check, Failure, FailureKind, Judgement, KindSource, KnownKinds, Signature, failures_by_kind,
 };
 use gossip_gloomers_simulator::plan::FinishedRun;
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -30,7 +31,7 @@ pub struct FailedCase {
     /// The test's kinds of failure. Absent in reports from earlier releases, so use [`Self::findings`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kinds: Vec<KindFinding>,
-    /// Whether the test has only known failures, which kept it from being checked. It also counts as undecided then.
+    /// Whether the test has only known failures, which kept it from being checked. It also counts as unknown then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unchecked: bool,
     /// The number of operations. Absent in reports from earlier releases.
@@ -164,13 +165,22 @@ impl FailedCase {
     }
 }
 
+/// Returns the name of a kind, followed by its meaning if the name is Maelstrom's and says nothing.
+pub(super) fn with_meaning(kind: &FailureKind) -> String {
+    if *kind == FailureKind::of(Check::Workload, BasicAnomaly::NotLinearizable.name()) {
+        format!("{kind} (not linearizable)")
+    } else {
+        kind.to_string()
+    }
+}
+
 /// Formats the rows that announce a failure while the swarm still runs.
 impl fmt::Display for FailedCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rows = Rows::default();
         rows.add(&format!("seed {}", self.case.seed), self.headline(&self.failure));
         rows.add_command(&self.case.command);
-        let kinds: Vec<_> = self.findings().iter().map(|it| it.kind.to_string()).collect();
+        let kinds: Vec<_> = self.findings().iter().map(|it| with_meaning(&it.kind)).collect();
         rows.add(singular_or_plural(kinds.len(), "  kind", "  kinds"), kinds.join(", "));
         writeln!(f, "{}", rows.text)
     }

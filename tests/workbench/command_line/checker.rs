@@ -155,17 +155,17 @@ fn a_swarm_shrinks_a_finding() {
 }
 
 #[test]
-fn a_swarm_names_an_undecided_seed_and_does_not_pass_if_the_checker_failed() {
+fn a_swarm_names_an_unknown_seed_and_does_not_pass_if_the_checker_failed() {
     for (second, status, reason, element) in [
         ("echo oops >&2; exit 1", 2, "failed (exit status: 1); it wrote to stderr: oops", "<error"),
         (r#"echo '{"valid": "unknown"}'"#, 0, "answered \"unknown\"", "<skipped"),
     ] {
         let fixture = Fixture::new(&format!("mkdir first 2>/dev/null && exec echo '{{\"valid\": true}}'; {second}"));
-        let phrases = ["undecided 1 seed 2", reason, "--seed 2"];
+        let phrases = ["unknown 1 seed 2", reason, "--seed 2"];
         fixture.expect(&format!("{SWARM} --seeds 2 --jobs 1 --json-file swarm.json"), status, &phrases);
         fixture.expect("swarm merge swarm.json --junit junit.xml --markdown-file summary.md", status, &phrases);
-        assert!(fixture.read("junit.xml").contains(&format!("{element} message=\"Seed 2 is undecided: ")));
-        assert!(fixture.read("summary.md").contains("Seed 2 is undecided: "));
+        assert!(fixture.read("junit.xml").contains(&format!("{element} message=\"Seed 2 is unknown: ")));
+        assert!(fixture.read("summary.md").contains("Seed 2 is unknown: "));
     }
 }
 

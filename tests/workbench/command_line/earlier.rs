@@ -310,7 +310,7 @@ fn shard_reports_from_earlier_releases_are_merged_with_all_their_failures() {
 }
 
 #[test]
-fn earlier_shard_reports_keep_their_assertions_and_undecided_tests() {
+fn earlier_shard_reports_keep_their_assertions_and_unknown_tests() {
     for release in WITH_CLIENTS {
         let folder = stored_files();
         let [first, second] = [1, 2].map(|shard| format!("{release}/client-shard-{shard}.json"));

@@ -214,7 +214,7 @@ impl Checkout {
 
         let Outcome { status, text, .. } = self.regress(edit);
         let is_same = status == 1 && mentions(&text, self.bug.finding);
-        let is_explained = status == 2 && printed(&text, "undecided ").contains(": seed ");
+        let is_explained = status == 2 && printed(&text, "unknown ").contains(": seed ");
         assert!((is_same || is_explained) && text.contains("\n0 passed"), "{text}{}", self.saved_tests());
     }
 

@@ -49,7 +49,7 @@ fn nodes_that_replicate_nothing_fail_a_swarm_and_its_saved_test() {
 }
 
 #[test]
-fn a_swarm_whose_nodes_serve_only_after_its_faults_is_undecided() {
+fn a_swarm_whose_nodes_serve_only_after_its_faults_is_unknown() {
     if can_trace_python("faults of a swarm") {
         let swarm = "swarm -w lin-kv --node-count 1 --nemesis kill --time-limit 4 --seeds 2";
         assert_ends(&folder(), &format!("{swarm} {}", python("slow")), 2, "no operation succeeded in the main phase");
@@ -118,7 +118,7 @@ fn nodes_that_answer_each_others_replies_are_a_flood_with_or_without_ids() {
 }
 
 #[test]
-fn a_run_that_a_known_crash_has_ended_is_undecided() {
+fn a_run_that_a_known_crash_has_ended_is_unknown() {
     if can_trace_python("a known crash") {
         let swarm = "swarm --challenge 1 --seeds 1 --known 'crashed:*' --bin \"$SOURCES/bug_and_fix.py\" -- crash";
         assert_ends(&folder(), swarm, 2, "kept the run from being checked");

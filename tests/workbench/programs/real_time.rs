@@ -46,7 +46,7 @@ fn a_lost_value_and_a_hang_get_regression_tests_in_real_time() {
 }
 
 #[test]
-fn a_saved_test_that_needs_virtual_time_is_undecided_in_real_time() {
+fn a_saved_test_that_needs_virtual_time_is_unknown_in_real_time() {
     let folder = Folder::new();
     let saved = "version = 4\n[test]\n[options]\nworkload = 'echo'\ntime-limit = 1\nnemesis = 'skew'\n";
     fs::write(folder.path().join("skew.toml"), saved).expect("the folder is writable");

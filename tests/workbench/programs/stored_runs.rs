@@ -34,7 +34,7 @@ fn the_models_of_a_test_are_stored_with_its_run() {
 }
 
 #[test]
-fn an_undecided_test_stays_undecided() {
+fn an_unknown_test_stays_unknown() {
     let set = [r#"["add", 1, "ok", 1]"#, r#"["read", null, "ok", [1]]"#, r#"["add", 2, "ok", 2]"#];
     assert_judged("g-set", "", &set, 2, "no successful read is marked");
     let pairs = [r#"["acquire", ["orders", 1], "ok", null]"#, r#"["acquire", ["orders", 2], "ok", null]"#];

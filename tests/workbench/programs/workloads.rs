@@ -127,9 +127,9 @@ fn redis_keeps_its_messages_if_it_syncs_every_write() {
         let output = folder.0.shell(&format!("{TEST} {kills} {queue} {server} --seed {seed}"));
         assert!(folder.count(&[":f :kill"]) > 0, "seed {seed} has no kill");
         // If the kill comes between a removal and its reply, nobody can tell whether that message was lost.
-        let is_undecided = mentions(&output.text, "a dequeue with an unknown outcome");
-        assert_eq!(output.status, if is_undecided { 2 } else { 0 }, "seed {seed}: {}", output.text);
-        !is_undecided
+        let is_unknown = mentions(&output.text, "a dequeue with an unknown outcome");
+        assert_eq!(output.status, if is_unknown { 2 } else { 0 }, "seed {seed}: {}", output.text);
+        !is_unknown
     };
     assert_eq!((1..=20).filter(is_valid).take(3).count(), 3);
 }

@@ -63,7 +63,7 @@ fn a_majority_may_drop_its_first_requests_with_any_timeout() {
 }
 
 #[test]
-fn a_majority_that_got_few_reads_and_served_none_is_undecided() {
+fn a_majority_that_got_few_reads_and_served_none_is_unknown() {
     // Every client waits for its timeout after each read, so a single client gets no more than six.
     let trials = (0..8).map(|seed| {
         let config = TestConfig { workload: WorkloadKind::TxnListAppend, concurrency: 1, seed, ..registers((None, 0)) };

@@ -169,7 +169,7 @@ impl ChallengeRun {
             (Ok(_), Some(message)) => CaseResult::Failed(FailureDetails { message, text }),
             (Err(NotRun::NoProgram(_)), why) => CaseResult::Skipped(why.unwrap_or_else(|| "no program".to_owned())),
             (Err(NotRun::Interrupted), _) => CaseResult::Skipped("interrupted".to_owned()),
-            (Err(NotRun::Failed(message)), _) => CaseResult::Undecided(FailureDetails { message, text }),
+            (Err(NotRun::Failed(message)), _) => CaseResult::Unknown(FailureDetails { message, text }),
         };
         Case { name: challenge.name.to_owned(), result }
     }

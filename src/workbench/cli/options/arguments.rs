@@ -15,7 +15,7 @@ const AFTER_HELP: &str = "Maelstrom has only these options: --workload, --bin, -
     --test-count, --key-count, --max-txn-length, --max-writes-per-key, --node-count, --nodes, --nodes-file, --node, \
     --latency, --latency-dist, --topology, --nemesis, --nemesis-interval, --availability, --consistency-models, \
     --log-stderr, --log-net-send, --log-net-recv, and those that gloomers ignores.\n\n\
-    Exit status: 0 if every test was valid, 1 if a test was invalid, 2 if a test was undecided or stopped early, 3 if \
+    Exit status: 0 if every test was valid, 1 if a test was invalid, 2 if a test was unknown or stopped early, 3 if \
     --check-determinism found a difference, 254 for invalid arguments, 255 if a test was aborted or a requested \
     file cannot be written, 130 after Ctrl-C.";
 

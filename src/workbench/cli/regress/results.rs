@@ -55,7 +55,7 @@ impl<'a> TestLine<'a> {
         let RegressionOutcome { result, known } = outcome;
         let (verdict, label, mut details) = match result {
             Some(result) => (result.verdict(), result.word(), result.to_string()),
-            None => (Verdict::Unknown, "undecided", "interrupted".to_owned()),
+            None => (Verdict::Unknown, "unknown", "interrupted".to_owned()),
         };
         if verdict == Verdict::True {
             details.extend(known.iter().map(|kind| format!("; a run has the known failure {kind}")));
@@ -99,7 +99,7 @@ impl<'a> TestLine<'a> {
         let result = match self.verdict {
             Verdict::True => CaseResult::Passed,
             Verdict::False => CaseResult::Failed(details),
-            Verdict::Unknown => CaseResult::Undecided(details),
+            Verdict::Unknown => CaseResult::Unknown(details),
         };
         Case { name: self.name.to_owned(), result }
     }
@@ -120,8 +120,8 @@ impl<'a> TestLine<'a> {
 /// Prints the totals, writes the requested files, and returns the exit status.
 pub(super) fn finish(lines: &[TestLine<'_>], files: &ReportFiles, output: &mut Output<'_>) -> io::Result<u8> {
     let count = |verdict| lines.iter().filter(|line| line.verdict == verdict).count();
-    let [passed, failed, undecided] = [Verdict::True, Verdict::False, Verdict::Unknown].map(count);
-    let totals = format!("{passed} passed, {failed} failed, {undecided} undecided");
+    let [passed, failed, unknown] = [Verdict::True, Verdict::False, Verdict::Unknown].map(count);
+    let totals = format!("{passed} passed, {failed} failed, {unknown} unknown");
     writeln!(output.writer, "\n{totals}")?;
 
     let suite = junit_suite(lines);

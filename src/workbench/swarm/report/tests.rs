@@ -69,9 +69,9 @@ fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> Sw
         skipped_seeds: None,
         operations: 5,
         succeeded: None,
-        undecided: 1,
-        undecided_case: None,
-        undecided_corpus: Vec::new(),
+        unknown: 1,
+        unknown_case: None,
+        unknown_corpus: Vec::new(),
         exposure: Exposure::default(),
         inexact: 0,
         failures: failing.into_iter().map(failed).collect(),
@@ -175,7 +175,7 @@ fn a_long_description_is_wrapped_but_the_command_is_not() {
 fn each_kind_is_a_junit_case_and_the_other_seeds_are_grouped() {
     let suite = report(1, 1, [7, 9]).to_suite();
     let names: Vec<_> = suite.cases.iter().map(|case| &*case.name).collect();
-    assert_eq!(names, ["unclassified", "undecided seeds (1)", "valid seeds (30)"]);
+    assert_eq!(names, ["unclassified", "unknown seeds (1)", "valid seeds (30)"]);
     let CaseResult::Failed(FailureDetails { text, .. }) = &suite.cases[0].result else { panic!("{suite:?}") };
     assert!(text.contains("something is lost\n") && text.ends_with(" gloomers test --seed 7\n"), "{text}");
 }
@@ -191,7 +191,7 @@ fn the_order_of_merging_does_not_matter() {
     };
     let all = merged([2, 3, 1]);
     assert_eq!(all, merged([1, 2, 3]));
-    assert_eq!((all.tests, all.operations, all.undecided, all.incomplete_shards().len()), (99, 15, 3, 0));
+    assert_eq!((all.tests, all.operations, all.unknown, all.incomplete_shards().len()), (99, 15, 3, 0));
     let failing: Vec<_> = all.failures.iter().map(|failed| failed.case.seed).collect();
     assert_eq!(failing, [7, 8, 9]);
     assert_eq!(all.stalest.iter().map(|stale| stale.case.seed).collect::<Vec<_>>(), [1, 2, 3]);
@@ -241,8 +241,7 @@ fn a_merged_report_claims_no_seed_that_did_not_run() {
 
 #[test]
 fn a_swarm_passes_only_if_it_decided_half_of_its_tests() {
-    let verdict =
-        |tests, undecided| SwarmReport { tests, undecided, skipped_seeds: Some(1), ..report(1, 1, []) }.verdict();
+    let verdict = |tests, unknown| SwarmReport { tests, unknown, skipped_seeds: Some(1), ..report(1, 1, []) }.verdict();
     assert_eq!([verdict(10, 5), verdict(10, 6), verdict(0, 0)], [Verdict::True, Verdict::Unknown, Verdict::Unknown]);
 }
 
@@ -260,4 +259,13 @@ fn crashes_without_a_place_list_their_messages_and_each_can_be_known_alone() {
     assert_eq!(with_messages(1, "crashed:a"), (Verdict::True, String::new()));
     assert!(with_messages(1, "crashed:exit-1").1.contains("covers every such exit"));
     assert!(with_messages(MAX_MESSAGES + 1, "crashed:a").1.contains("and 1 more"));
+}
+
+#[test]
+fn a_report_says_what_maelstroms_name_for_a_history_that_is_not_linearizable_means() {
+    let mut report = report(1, 1, [7]);
+    report.failures[0].signature = Some(Signature::new("workload", ["failures"]));
+    for text in [report.to_string(), report.to_markdown(), report.failures[0].to_string()] {
+        assert!(text.contains("workload:failures (not linearizable)"), "{text}");
+    }
 }

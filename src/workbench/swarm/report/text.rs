@@ -15,12 +15,12 @@ use crate::report::screen::Screen;
 use crate::swarm::groups::{self, KindGroup, Standing};
 use crate::swarm::rows::{Rows, markdown_paragraph};
 use crate::swarm::seeds::UNLIMITED;
-use crate::swarm::undecided::UndecidedCase;
+use crate::swarm::unknown::UnknownCase;
 
 /// The `expect` message for writes to a string.
 const INFALLIBLE: &str = "writing to a String cannot fail";
 
-/// The maximum number of undecided tests of the corpus that are printed.
+/// The maximum number of corpus tests with an unknown verdict that are printed.
 const MAX_PRINTED: usize = 10;
 /// The maximum number of rows in the table of kinds, which is about a screenful. JSON and `JUnit` have all kinds.
 pub(super) const MAX_KINDS: usize = 40;
@@ -81,10 +81,10 @@ impl SwarmReport {
         }
 
         text.extend(groups::detailed(&groups).map(KindGroup::to_markdown));
-        if let Some(case) = &self.undecided_case {
+        if let Some(case) = &self.unknown_case {
             text += &case.to_markdown();
         }
-        text.extend(self.printed_corpus().map(UndecidedCase::to_markdown));
+        text.extend(self.printed_corpus().map(UnknownCase::to_markdown));
         if let Some(coverage) = &self.assertions {
             text += &coverage.to_markdown();
         }
@@ -93,7 +93,7 @@ impl SwarmReport {
 
     /// Formats the heading, the tested programs and the summary table.
     fn markdown_summary(&self) -> String {
-        let Self { workload, operations, undecided, .. } = self;
+        let Self { workload, operations, unknown, .. } = self;
         let tests = counted(self.tests, "test");
         let failures = self.failures.len();
         let mut text = format!("### gloomers swarm: {workload}, {tests}, {failures} failed{}", self.known_clause());
@@ -106,8 +106,8 @@ impl SwarmReport {
             writeln!(text, "Tested: {}\n", markdown::escape(program)).expect(INFALLIBLE);
         }
 
-        text.push_str("| seeds | operations | undecided | failures |\n|---|--:|--:|--:|\n");
-        writeln!(text, "| {} | {operations} | {undecided} | {failures} |", self.describe_seeds()).expect(INFALLIBLE);
+        text.push_str("| seeds | operations | unknown | failures |\n|---|--:|--:|--:|\n");
+        writeln!(text, "| {} | {operations} | {unknown} | {failures} |", self.describe_seeds()).expect(INFALLIBLE);
         text
     }
 
@@ -129,8 +129,8 @@ impl SwarmReport {
         notes
     }
 
-    fn printed_corpus(&self) -> impl Iterator<Item = &UndecidedCase> {
-        self.undecided_corpus.iter().take(MAX_PRINTED)
+    fn printed_corpus(&self) -> impl Iterator<Item = &UnknownCase> {
+        self.unknown_corpus.iter().take(MAX_PRINTED)
     }
 
     /// Describes the seeds that were run: their count, their range, the shards, and any gaps.
@@ -221,17 +221,17 @@ impl SwarmReport {
         }
     }
 
-    /// Writes the rows on everything that the swarm left undecided, did not reach or cannot replay.
+    /// Writes the rows on everything that the swarm left unknown, did not reach or cannot replay.
     fn write_caveats(&self, rows: &mut Rows) {
-        if self.undecided > 0 {
-            rows.add("undecided", self.undecided);
+        if self.unknown > 0 {
+            rows.add("unknown", self.unknown);
         }
-        if let Some(case) = &self.undecided_case {
+        if let Some(case) = &self.unknown_case {
             case.write(rows);
         }
 
-        if !self.undecided_corpus.is_empty() {
-            rows.add("corpus", format_args!("{} had no verdict", counted(self.undecided_corpus.len(), "test")));
+        if !self.unknown_corpus.is_empty() {
+            rows.add("corpus", format_args!("{} had no verdict", counted(self.unknown_corpus.len(), "test")));
         }
         for case in self.printed_corpus() {
             case.write(rows);
@@ -321,9 +321,9 @@ impl SwarmReport {
             Some(id) => format!("{} of challenge {id}", counted(self.tests, "variant")),
             None => counted(self.tests, &format!("{} test", self.workload)),
         };
-        // An unchecked failure is among the undecided tests too.
+        // An unchecked failure is among the unknown verdicts too.
         let known_failures = self.failures.iter().filter(|failed| !failed.is_unchecked).count();
-        let passed = self.tests.saturating_sub(self.undecided + known_failures);
+        let passed = self.tests.saturating_sub(self.unknown + known_failures);
 
         let mut sentence = format!("The nodes passed {passed} of {subject}");
         if Challenge::efficiency().any(|it| self.challenge() == Some(it.name)) {

@@ -55,7 +55,7 @@ fn the_test_kit_fails_a_saved_test_until_the_fix_with_or_without_a_timer() {
     fn verdicts<A: AsyncNode + 'static>(checkout: &Checkout) -> String {
         let kept = checkout.folder.path().join("kept");
         let report = Simulation::of::<Async<A>>().regress(kept).expect("the folder has tests").to_string();
-        let verdicts = ["passed", "failed", "undecided"].into_iter();
+        let verdicts = ["passed", "failed", "unknown"].into_iter();
         verdicts.filter(|verdict| report.lines().any(|line| line.starts_with(verdict))).collect()
     }
 

@@ -9,9 +9,9 @@ use super::rows::{Rows, markdown_command, markdown_paragraph};
 use super::seeds::SwarmCase;
 use crate::report::junit::FailureDetails;
 
-/// An undecided test.
+/// A test whose verdict is unknown.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UndecidedCase {
+pub struct UnknownCase {
     #[serde(flatten)]
     pub case: SwarmCase,
     pub reason: String,
@@ -23,8 +23,8 @@ pub struct UndecidedCase {
     pub plan: Option<String>,
 }
 
-impl UndecidedCase {
-    /// Describes a test that is undecided for this `reason`. The command is left out if it would be refused.
+impl UnknownCase {
+    /// Describes a test that is unknown for this `reason`. The command is left out if it would be refused.
     pub(super) fn new(config: &TestConfig, replay: &Replay, reason: String) -> Self {
         let plan = replay.shared_plan(config);
         let mut case = SwarmCase::of(config, replay);
@@ -42,7 +42,7 @@ impl UndecidedCase {
 
     /// Describes a test if its verdict is unknown.
     pub(super) fn of(config: &TestConfig, replay: &Replay, verdict: &RunVerdict) -> Option<Self> {
-        let RunVerdict::Undecided { reason, is_broken } = verdict else { return None };
+        let RunVerdict::Unknown { reason, is_broken } = verdict else { return None };
         Some(Self { is_broken: *is_broken, ..Self::new(config, replay, reason.clone()) })
     }
 
@@ -74,7 +74,7 @@ impl UndecidedCase {
     }
 
     fn describe(&self) -> String {
-        format!("Seed {} is undecided: {}", self.case.seed, self.reason)
+        format!("Seed {} is unknown: {}", self.case.seed, self.reason)
     }
 }
 
@@ -86,8 +86,8 @@ mod tests {
     fn markdown_has_a_code_block_only_if_there_is_a_command() {
         for command in ["", "gloomers test"] {
             let case = SwarmCase { seed: 1, command: command.into() };
-            let undecided = UndecidedCase { case, reason: "why".into(), is_broken: false, plan: None };
-            assert_eq!(undecided.to_markdown().contains("```"), !command.is_empty());
+            let unknown = UnknownCase { case, reason: "why".into(), is_broken: false, plan: None };
+            assert_eq!(unknown.to_markdown().contains("```"), !command.is_empty());
         }
     }
 }
