@@ -31,6 +31,7 @@ mod logging;
 mod named_faults;
 mod no_progress;
 mod old_answers;
+mod one_verdict;
 mod option_mixes;
 mod outputs;
 mod overlap;

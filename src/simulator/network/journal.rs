@@ -307,7 +307,7 @@ impl Journal {
             return true;
         }
         self.records.iter().chain(&self.transfers).any(|message| {
-            let has_client = message.src.starts_with('c') || message.dest.starts_with('c');
+            let has_client = touches_client(&message.src, &message.dest);
             !has_client && message.sent < time && message.fates.first().is_none_or(|(landed, _)| *landed >= time)
         })
     }
