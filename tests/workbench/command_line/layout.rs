@@ -94,11 +94,16 @@ fn check_and_explain_wrap_their_prose() {
     run(&folder, &format!("{INVALID} --experiments 0"), 1);
     let output = run(&folder, "check store/latest -w lin-kv", 1);
     assert_order(&output, &["operations ", "verdict ", "stats check: ", "unsuccessful: "]);
-    run(&folder, "check store/latest -w lin-kv --strict --no-stats --consistency-models causal", 0);
     run(&folder, "check store/latest -w kafka", 254);
     for line in ["explain", "explain --op 69", "explain --node n1"] {
         run(&folder, line, 0);
     }
+
+    // These nodes gossip only once an hour, so their replicas differ, which only a strict check counts.
+    let registers = "-w txn-rw-register --consistency-models read-uncommitted --node-count 2 --rate 20 --time-limit 2";
+    run(&folder, &format!("test {registers} --virtual-time --seed 1 -- --max-staleness 3600s"), 0);
+    let output = run(&folder, "check store/latest --strict", 1);
+    assert_order(&output, &["verdict ", "run check: as recorded by the run's converged check: "]);
 }
 
 #[test]
