@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op, OpKind, Process};
+use gossip_gloomers_runtime::time::Duration;
 
 use crate::nemesis::{Fault, FaultSpans, SpanKind};
 use crate::runner::TestConfig;
@@ -129,14 +130,14 @@ fn first_position_where(
     None
 }
 
-/// Returns whether at least half of the nodes had lost their state at the same time. No quorum is then guaranteed to
+/// Returns the first time at which at least half of the nodes had lost their state. No quorum is then guaranteed to
 /// hold every acknowledged write, so a strongly consistent cluster is right to stop permanently.
-pub(super) fn loses_quorum(history: &History, layout: Layout<'_>) -> bool {
+pub(super) fn quorum_loss(history: &History, layout: Layout<'_>) -> Option<Duration> {
     let lost_at = first_position_where(history, layout, |states| {
         let lost = states.iter().filter(|state| matches!(state, HeldState::Lost { .. })).count();
         2 * lost >= states.len()
-    });
-    lost_at.is_some()
+    })?;
+    Some(Duration::from_nanos(history.ops()[lost_at].time.unsigned_abs()))
 }
 
 /// Ends the clients' operations at the point where the last node that held any state has lost it. Operations that are
@@ -231,7 +232,7 @@ mod tests {
         let kinds: Vec<_> = truncated.ops().iter().map(|op| op.kind).collect();
         assert_eq!(kinds, [Invoke, Ok, Invoke, Info, Info]);
         assert_eq!(truncated.ops()[4].value, history.ops()[2].value);
-        assert!(loses_quorum(&history, layout(2)) && !loses_quorum(&history, layout(3)));
+        assert_eq!([2, 3].map(|count| quorum_loss(&history, layout(count))), [Some(Duration::from_nanos(4)), None]);
     }
 
     #[test]

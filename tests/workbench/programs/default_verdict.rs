@@ -86,7 +86,7 @@ fn assert_status_with_missing_value(latency_ms: u32, modes: &[&str], status: i32
 
 #[test]
 fn missing_values_are_excused_only_while_slow_messages_are_in_flight() {
-    assert_status_with_missing_value(6000, &["relays"], 2);
+    assert_status_with_missing_value(9000, &["relays"], 2);
     assert_status_with_missing_value(5000, &["loses"], 1);
     assert_status_with_missing_value(100, &["loses", "chatters"], 1);
 }
@@ -110,6 +110,20 @@ fn a_plan_has_the_excuses_of_a_plain_test() {
     let test = "test -w lin-kv --node-count 3 --virtual-time --seed 1 --durable=false";
     for option in ["", "--check-progress"] {
         folder.run(&format!("{test} --scenario plan.toml {option}")).expect_status(0);
+    }
+
+    // A lost quorum does not excuse a request that a node had refused before.
+    let (_kept, refusing) = program("fails_a_check.py").expect("Python is installed");
+    let read = r#"invoke n1 {"type":"read","key":1}"#;
+    let options = "-w lin-kv --node-count 3 --scenario plan.toml --experiments 0";
+    let write = write.replace("n2", "n0");
+    for (steps, status) in [
+        ([(1, &*write), (2, "kill n0 n1"), (3, "start"), (20, read)], 0),
+        ([(1, &*write), (20, read), (30, "kill n0 n1"), (31, "start")], 1),
+    ] {
+        plan(&steps);
+        let run = run_with(binary::command(), folder.path(), &refusing, 1, options, &["serves-on-n0".as_ref()]);
+        assert_eq!(run.status, status, "{}", run.stdout);
     }
 }
 
