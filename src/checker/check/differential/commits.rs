@@ -18,8 +18,9 @@ const KEY: i64 = 9;
 /// Clients commit the offsets below this number.
 const OFFSET_COUNT: i64 = 5;
 
-/// The offsets of the log's messages. They start at 1 and have a gap, as the protocol allows.
-const MESSAGES: [i64; 3] = [1, 2, 4];
+/// The offsets of the log's messages. They start at 1 and have a gap, as the protocol allows. No client commits the
+/// last one.
+const MESSAGES: [i64; 4] = [1, 2, 4, OFFSET_COUNT];
 
 const SUCCESS_RATE: f64 = 0.8;
 
@@ -83,8 +84,8 @@ impl Offsets {
 
     /// Executes an `assign`, which lists the offset that `node` holds, or a random offset if the node `is_buggy`.
     fn assign(&self, node: usize, is_buggy: bool, rng: &mut Rng) -> Value {
-        // A wrong offset may lie just outside the range that clients commit.
-        let mut listed = if is_buggy { Some(rng.random_range(-1..=OFFSET_COUNT)) } else { self.held[node] };
+        // A wrong offset may lie just below the log, or behind the message that no client commits.
+        let mut listed = if is_buggy { Some(rng.random_range(-1..=OFFSET_COUNT + 1)) } else { self.held[node] };
         if self.design == Design::ListsNext {
             listed = listed.map(|offset| offset + 1);
         }

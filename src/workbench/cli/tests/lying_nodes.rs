@@ -58,6 +58,16 @@ const ALLOWED: &[Allowance] = &[
     Allowance { place: "generate_ok.id", edits: &[Invent, ChangeType], why: "the IDs are still unique" },
     Allowance { place: "read_ok.messages", edits: &[Repeat, Reverse], why: "the list stands for the same set" },
     Allowance { place: "read_ok.value", edits: &[Reverse], why: "a set has no order" },
+    Allowance {
+        place: "list_committed_offsets_ok.offsets.*",
+        edits: &[Increment],
+        why: "a client that starts after the committed offset skips no message",
+    },
+    Allowance {
+        place: "list_committed_offsets_ok.offsets",
+        edits: &[Add],
+        why: "the further log has no message that a client could skip",
+    },
     Allowance { place: "error", edits: &[Add, DropFirst, RenameKey], why: "Maelstrom has no schema for errors" },
     Allowance { place: "error.text", edits: &[Invent, Zero, Null, ChangeType], why: "an error's text is for people" },
     Allowance {
