@@ -5,9 +5,11 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use gossip_gloomers_checker::history::open;
 use gossip_gloomers_diagnosis::explain::RunInfo;
 use gossip_gloomers_diagnosis::explain::file::FILE_NAME;
 use gossip_gloomers_diagnosis::findings::CheckFailure;
+use gossip_gloomers_diagnosis::locate;
 use gossip_gloomers_simulator::judge::Check;
 use gossip_gloomers_simulator::network::Journal;
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -15,7 +17,16 @@ use serde_json::Value as Json;
 
 use super::notes::warn;
 use super::options::{Rejection, TestOptions};
-use crate::report::stored_test;
+use super::stored_history::parse_history;
+use crate::report::store::{ERROR, WHOLE_HISTORY};
+use crate::report::{cause, stored_test};
+
+/// The files of a run that the commands read beside its history.
+const RUN_FILES: [&str; 7] =
+    ["results.json", FILE_NAME, WHOLE_HISTORY, ERROR, stored_test::FILE_NAME, locate::FILE_NAME, cause::EXPLANATION];
+
+/// The words for a file that [`is_record`].
+pub(super) const RECORD: &str = "a history or the record of a run";
 
 /// The reason why a stored run cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +56,20 @@ pub(super) fn folder_of(run: &Path) -> &Path {
         return run;
     }
     run.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Returns whether `file` is a history, or one of the [`RUN_FILES`] in the folder of a run.
+pub(super) fn is_record(file: &Path) -> bool {
+    let is_in_run = file.with_file_name(FILE_NAME).exists() || file.with_file_name("results.edn").exists();
+    if is_in_run && RUN_FILES.iter().any(|name| file.ends_with(name)) {
+        return true;
+    }
+    // No report is written in EDN, so this also protects a history that is malformed.
+    if file.extension().is_some_and(|extension| extension == "edn") {
+        return true;
+    }
+    let Ok(text) = open(file) else { return false };
+    parse_history(text).is_ok_and(|history| !history.ops().is_empty())
 }
 
 /// Reads the configuration and the message journal of a stored run. `run` is the run folder or any file in it. Warns if

@@ -82,6 +82,13 @@ fn an_output_is_never_the_first_file_of_a_pattern_or_an_input_in_a_folder() {
     ] {
         assert_refused(&folder, &REPORT_OPTIONS, line, file);
     }
+    for name in ["history.edn", "results.json", "cause.json"] {
+        let file = format!("store/latest/{name}");
+        assert_refused(&folder, &["--json-file"], &format!("explain OUTPUT {file}"), &file);
+    }
+
+    folder.run("swarm merge 1.json --json-file merged.json").expect_status(2);
+    assert_refused(&folder, &REPORT_OPTIONS, "swarm merge OUTPUT merged.json 2.json", "merged.json");
 }
 
 #[test]

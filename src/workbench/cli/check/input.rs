@@ -4,8 +4,7 @@ use std::path::{Path, PathBuf};
 
 use gossip_gloomers_checker::check::net::{Counts, Traffic};
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::{History, open};
-use gossip_gloomers_diagnosis::explain::file::FILE_NAME as JOURNAL;
+use gossip_gloomers_checker::history::History;
 use gossip_gloomers_diagnosis::explain::{Evidence, RunInfo};
 use gossip_gloomers_simulator::network::Journal;
 use gossip_gloomers_simulator::runner::activity::Activity;
@@ -14,15 +13,11 @@ use serde_json::Value as Json;
 
 use super::recorded::{RecordedRun, logged_workload, read_edn};
 use crate::cli::notes::warn;
-use crate::cli::stored_history::{HISTORY_FILES, history_file, parse_history};
+use crate::cli::stored_history::{HISTORY_FILES, history_file};
 use crate::cli::stored_run::{self, RunError, folder_of};
-use crate::report::stored_test;
 
 /// The history argument that stands for stdin.
 const STDIN: &str = "-";
-
-/// The files of a run that a check reads beside the history.
-const RUN_FILES: [&str; 4] = ["results.json", "results.edn", JOURNAL, stored_test::FILE_NAME];
 
 /// The place from which a history is read.
 pub(super) struct HistorySource {
@@ -115,20 +110,6 @@ pub(super) fn stdin_problem(paths: &[PathBuf]) -> Option<String> {
         return None;
     }
     Some(format!("\"{STDIN}\" is given more than once, but stdin can be read only once"))
-}
-
-/// Returns whether `file` is a history, or one of the [`RUN_FILES`] in the folder of a run.
-pub(super) fn may_be_input(file: &Path) -> bool {
-    let is_in_run = file.with_file_name(JOURNAL).exists() || file.with_file_name("results.edn").exists();
-    if is_in_run && RUN_FILES.iter().any(|name| file.ends_with(name)) {
-        return true;
-    }
-    // No report is written in EDN, so this also protects a history that is malformed.
-    if file.extension().is_some_and(|extension| extension == "edn") {
-        return true;
-    }
-    let Ok(text) = open(file) else { return false };
-    parse_history(text).is_ok_and(|history| !history.ops().is_empty())
 }
 
 /// Returns the workload of a run without a journal, which Maelstrom and every release store in `WORKLOAD/START-TIME`.

@@ -8,7 +8,7 @@ use gossip_gloomers_checker::quote::one_line;
 
 use super::config_file::{is_path, placeholder};
 use super::error::Rejection;
-use super::groups::ReportFiles;
+use super::groups::{JsonFile, ReportFiles};
 
 /// The options that name a file to write.
 const OUTPUTS: [&str; 4] = ["json-file", "junit", "markdown-file", "save-plan"];
@@ -59,15 +59,28 @@ impl ReportFiles {
     /// `--junit *.edn`, which becomes the value of the option.
     pub(in crate::cli) fn refuse_inputs(&self, noun: &str, is_input: impl Fn(&Path) -> bool) -> Result<(), Rejection> {
         let Self { json, markdown_file, junit } = self;
-        for (option, output) in [("json-file", &json.json_file), ("markdown-file", markdown_file), ("junit", junit)] {
-            if let Some(output) = output
-                && output.is_file()
-                && is_input(output)
-            {
-                return Err(refusal(option, output, noun));
-            }
-        }
-        Ok(())
+        json.refuse_input(noun, &is_input)?;
+        refuse_input("markdown-file", markdown_file.as_deref(), noun, &is_input)?;
+        refuse_input("junit", junit.as_deref(), noun, &is_input)
+    }
+}
+
+impl JsonFile {
+    /// See [`ReportFiles::refuse_inputs`].
+    pub(in crate::cli) fn refuse_input(&self, noun: &str, is_input: impl Fn(&Path) -> bool) -> Result<(), Rejection> {
+        refuse_input("json-file", self.json_file.as_deref(), noun, is_input)
+    }
+}
+
+fn refuse_input(
+    option: &str,
+    output: Option<&Path>,
+    noun: &str,
+    is_input: impl Fn(&Path) -> bool,
+) -> Result<(), Rejection> {
+    match output {
+        Some(output) if output.is_file() && is_input(output) => Err(refusal(option, output, noun)),
+        Some(_) | None => Ok(()),
     }
 }
 

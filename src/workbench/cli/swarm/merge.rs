@@ -42,18 +42,19 @@ pub(super) fn merge(arguments: &MergeArguments, output: &mut Output<'_>) -> io::
     if arguments.quiet {
         supervisor::be_quiet();
     }
-    if let Err(rejection) = arguments.report.refuse_inputs("the report of a shard", is_shard) {
-        return reject(&rejection, output);
-    }
-    match merge_files(&arguments.files) {
+    let merged = merge_files(&arguments.files).and_then(|merged| {
+        arguments.report.refuse_inputs("the report of a shard", |file| would_be_lost(file, &merged))?;
+        Ok(merged)
+    });
+    match merged {
         Ok(report) => export::deliver(&report, None, &arguments.report, output),
         Err(rejection) => reject(&rejection, output),
     }
 }
 
-/// Returns whether `file` holds the report of a swarm, as opposed to a merged report, which can be made again.
-fn is_shard(file: &Path) -> bool {
-    read_shard(file).is_ok_and(|report| !report.is_merged)
+/// Returns whether `file` holds the report of a shard, or a merged report of the shards that `merged` lacks.
+fn would_be_lost(file: &Path, merged: &SwarmReport) -> bool {
+    read_shard(file).is_ok_and(|report| !report.is_merged || merged.clone().merge(report).is_ok())
 }
 
 /// Reads and merges the reports in `files`, of which there must be at least one.
