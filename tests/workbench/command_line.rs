@@ -122,7 +122,7 @@ fn the_documented_options_match_the_help_of_every_command() {
 }
 
 #[test]
-fn checking_a_stored_history_gives_the_original_verdict_unless_no_operation_succeeded() {
+fn checking_a_stored_history_gives_the_original_verdict() {
     let faults = "--nemesis partition,kill,pause --nemesis-interval 2";
     for workload in Workload::ALL.map(Workload::name) {
         let folder = Folder::new();
@@ -133,8 +133,7 @@ fn checking_a_stored_history_gives_the_original_verdict_unless_no_operation_succ
         let Outcome { status: test_status, text, .. } = folder.run(&line);
         let Outcome { status: check_status, text: check_output, .. } =
             folder.run_args(&["check", "store/latest", "-w", workload]);
-        let expected = if text.contains(" 0 ok, ") { 2 } else { test_status };
-        assert!(check_status == expected && matches!(test_status, 0..=2), "gloomers {line}:\n{text}\n{check_output}");
+        assert!(check_status == test_status && matches!(test_status, 0..=2), "{line}:\n{text}\n{check_output}");
     }
 }
 

@@ -17,7 +17,7 @@ pub struct Metrics {
 
 /// A metric beside its limit.
 #[derive(Debug, serde::Serialize)]
-pub struct Comparison {
+pub struct MetricAndLimit {
     pub measured: Option<f64>,
     pub limit: f64,
     pub unit: &'static str,
@@ -37,7 +37,7 @@ impl Metrics {
     }
 
     /// Compares each metric that has a limit with that limit.
-    pub fn against(&self, limits: &Self) -> impl Iterator<Item = Comparison> + use<> {
+    pub fn against(&self, limits: &Self) -> impl Iterator<Item = MetricAndLimit> + use<> {
         let metrics = [
             (self.msgs_per_op, limits.msgs_per_op, " msgs/op"),
             (self.median_ms, limits.median_ms, " ms median"),
@@ -45,7 +45,7 @@ impl Metrics {
         ];
         metrics.into_iter().filter_map(|(measured, limit, unit)| {
             let limit = limit?;
-            Some(Comparison { measured, limit, unit, is_within: measured.is_some_and(|measured| measured < limit) })
+            Some(MetricAndLimit { measured, limit, unit, is_within: measured.is_some_and(|measured| measured < limit) })
         })
     }
 

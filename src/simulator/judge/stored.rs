@@ -44,6 +44,8 @@ pub struct StoredRules {
     pub run_findings: Vec<CheckOutcome>,
     /// The check that failed the history's run. A lack of coverage cannot replace that failure.
     pub failed_check: Option<Check>,
+    /// Whether gloomers has passed the history's run. A small test, such as a plan, may pass without a read.
+    pub has_passed: bool,
     /// Whether the run did not fail although it saw the findings of the strict check. Missing writes then had an excuse
     /// that the history does not show, such as a late reply.
     pub has_excused_losses: bool,
@@ -137,6 +139,9 @@ fn review_coverage(
         if failed.next().is_none() {
             checks.extend(coverage::check_client_programs(history, options, results));
         }
+    } else if rules.has_passed {
+        checks.retain(|outcome| !is_empty_graph(outcome));
+        checks.extend(coverage::check_models(options, results));
     } else if !failed.any(|it| Some(it.check) == rules.failed_check && standard.counts(it)) {
         require_coverage(checks, history, options, results, standard);
     }

@@ -111,13 +111,15 @@ impl RunReport<'_> {
         }
     }
 
-    /// Returns the explanations and the next step as plain text.
+    /// Returns the explanations, the next step and the note on a modified challenge as plain text.
     fn explanation_lines(&self) -> Vec<String> {
         let mut lines = self.explained.lines();
         if let Some(next_step) = &self.next_step {
             lines.extend(next_step.lines());
         }
-        ReportLine::texts(&lines)
+        let mut texts = ReportLine::texts(&lines);
+        texts.extend(self.limits_note.clone());
+        texts
     }
 
     fn markdown_summary<'a>(&'a self, explained: &'a [String]) -> RunSummary<'a> {

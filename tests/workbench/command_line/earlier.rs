@@ -143,9 +143,12 @@ fn an_earlier_run_that_ended_early_is_not_checked_as_a_whole_test() {
     let folder = stored_files();
     let checker = format!("{EARLIER}/26c0c50/programs/checker.sh");
     for release in ["d2386ab4", "527737a5", "e3ea2b69", "fcd8ce44", "a52af363", "48a8999b"] {
-        let run = &format!("{release}/ended_early");
-        let Outcome { status, text, .. } = folder.run_args(&["check", run, "--checker", &checker]);
-        assert!(status == 1 && mentions(&text, "the test ended early"), "{run}: {text}");
+        // The folder also shows the assertion that ended the run.
+        for (name, finding) in [("history.edn", "the test ended early"), ("", "assertions check: the door is shut")] {
+            let run = &format!("{release}/ended_early/{name}");
+            let Outcome { status, text, .. } = folder.run_args(&["check", run, "--checker", &checker]);
+            assert!(status == 1 && mentions(&text, finding), "{run}: {text}");
+        }
     }
 }
 

@@ -70,9 +70,8 @@ fn a_node_that_lacks_values_fails_whichever_node_is_read_last() {
 #[track_caller]
 fn assert_status_with_missing_value(latency_ms: u32, modes: &[&str], status: i32) {
     let Some((folder, node)) = program("seen_bugs.py") else { return };
-    let options = format!(
-        "-w broadcast --node-count 3 --time-limit 10 --latency {latency_ms} --delivery free --experiments 0"
-    );
+    let options =
+        format!("-w broadcast --node-count 3 --time-limit 10 --latency {latency_ms} --delivery free --experiments 0");
     let modes: Vec<_> = modes.iter().map(Path::new).collect();
     let mut runs = (1..=20).map(|seed| run_with(binary::command(), folder.path(), &node, seed, &options, &modes));
     // The seed decides which node is read last, and so whether Maelstrom's own checker sees the loss.

@@ -103,6 +103,10 @@ impl Test {
         let idle_step = "step = [{ at = '1s', do = 'invoke n0 {\"type\":\"echo\",\"echo\":\"a\"}' }, \
                          { at = '1s', do = 'lose n0 > n1 news' }]";
         std::fs::write(folder.join("idle.toml"), idle_step).expect("write the plan");
+        for (name, request) in [("write", r#""write","key":1,"value":1"#), ("txn", r#""txn","txn":[["r",1,null]]"#)] {
+            let plan = format!("[plan]\n[[step]]\nat = '3s'\ndo = 'invoke n0 {{\"type\":{request}}}'");
+            std::fs::write(folder.join(format!("{name}.toml")), plan).expect("write the plan");
+        }
 
         let options = options
             .replace("ECHO", ECHO)
@@ -197,6 +201,8 @@ fn each_check_that_can_fail_a_whole_test_has_a_run() {
 fn every_output_agrees_on_a_run_that_is_valid_unknown_stopped_or_crashed() {
     for (end, options, arguments) in [
         (End::Valid, "BROADCAST BUGGY", "correct"),
+        (End::Valid, "-w lin-kv --node-count 1 --scenario write.toml", ""),
+        (End::Valid, "-w txn-list-append --node-count 1 --scenario txn.toml", ""),
         (End::Unknown, "ECHO --rate 0 FLAWED", ""),
         (End::Unknown, "ECHO --checker ./hesitates FLAWED", ""),
         (End::Unknown, "ECHO FLAWED", "garbles-a-fact"),
@@ -231,7 +237,8 @@ fn every_output_says_that_a_challenge_was_modified_and_none_applies_its_limits()
         test.assert_outputs_agree(End::Valid);
         assert_eq!(test.page()["limits"], json!([]), "{options}");
         assert!(test.folder.read("store/index.html").contains(", modified<"), "{options}");
-        for text in [test.printed.text.clone(), test.page()["remarks"].to_string()] {
+        let files = ["junit.xml", "summary.md"].map(|name| test.folder.read(name));
+        for text in files.into_iter().chain([test.printed.text.clone(), test.page()["remarks"].to_string()]) {
             assert!(mentions(&text, "are checked only under its own load and network"), "{text}");
         }
     }

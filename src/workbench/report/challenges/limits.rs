@@ -1,6 +1,6 @@
 //! Compares a run with the limits of 3d and 3e. The terminal and the page both show this one comparison.
 
-use gossip_gloomers_simulator::judge::metrics::{Comparison, Metrics};
+use gossip_gloomers_simulator::judge::metrics::{MetricAndLimit, Metrics};
 use gossip_gloomers_simulator::judge::{Assessment, Check};
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde::Serialize;
@@ -12,7 +12,7 @@ use super::Challenge;
 pub struct LimitsOutcome {
     pub challenge: &'static str,
     /// The messages per operation, the median latency and the maximum latency.
-    pub comparisons: Vec<Comparison>,
+    pub comparisons: Vec<MetricAndLimit>,
     pub is_met: bool,
     /// The run's verdict, if only that keeps the run from meeting the challenge.
     pub despite_limits: Option<&'static str>,
