@@ -101,7 +101,12 @@ fn unique_ids(history: &History) -> Option<(Verdict, UniqueIdsReport)> {
         }
     }
 
+    let first_copies = duplicated.iter().map(|(id, _)| {
+        let indices: Vec<_> = entries(history, OpKind::Ok).filter(|op| op.value == *id).map(|op| op.index).collect();
+        [indices[0], indices[1]]
+    });
     let report = UniqueIdsReport {
+        first_copies: first_copies.collect(),
         attempted: entries(history, OpKind::Invoke).count(),
         acknowledged: ids.len(),
         duplicated_count: duplicated.len(),
