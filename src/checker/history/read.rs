@@ -16,6 +16,7 @@ use super::log::{self, Log, LogLine};
 use super::processes::ProcessIds;
 use super::{History, Op, OpKind};
 use crate::edn::{ListCache, ReadError, Reader, Value};
+use crate::text_file::HAS_NUL;
 
 /// The error for a file that ends inside the list of operations.
 const UNFINISHED: &str = "the file ends before the list of operations is closed";
@@ -150,7 +151,19 @@ impl<R: BufRead> ChunkReader<R> {
         Self { from, limit, text: String::new(), parsed: 0, lines: 0, error: None }
     }
 
+    /// Parses the whole input. A string may have a NUL character, but beside a syntax error, that is the likely cause.
     fn parse_all(&mut self, parser: &mut HistoryParser) -> Result<(), HistoryError> {
+        let outcome = self.parse_chunks(parser);
+        if let Err(HistoryError::Edn(_) | HistoryError::Op { .. }) = outcome
+            && let Some((before, _)) = self.text.split_once('\0')
+        {
+            let line = self.lines + before.matches('\n').count() + 1;
+            return Err(HistoryError::Unreadable { line, problem: format!("it {HAS_NUL}") });
+        }
+        outcome
+    }
+
+    fn parse_chunks(&mut self, parser: &mut HistoryParser) -> Result<(), HistoryError> {
         while self.fill()? {
             self.parse(parser)?;
         }

@@ -62,6 +62,16 @@ fn a_line_of_history_txt_does_not_swallow_further_operations() {
 }
 
 #[test]
+fn a_nul_character_is_named_as_the_cause_of_a_syntax_error_but_a_string_may_have_one() {
+    for op in ["{:type :invoke, :f :read}", r#"{"type": "invoke", "f": "read"}"#, "0 :invoke :read nil"] {
+        let in_utf_16: String = op.chars().flat_map(|character| [character, '\0']).collect();
+        let problem = problem(&format!("{op}\n{in_utf_16}\n"));
+        assert!(problem.starts_with("line 2 ") && problem.ends_with(HAS_NUL), "{problem}");
+    }
+    assert_eq!(read("{:type :invoke, :f :echo, :value \"\0\"}").ops().len(), 1);
+}
+
+#[test]
 fn a_byte_order_mark_between_operations_is_named() {
     for op in ["{:type :invoke, :f :read}", "0 :invoke :read nil"] {
         let problem = problem(&format!("{op}\n\u{feff}{op}"));

@@ -167,7 +167,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
         group: Group::Cluster,
         help: "File of node IDs, one per line",
         example: "a\nb\n",
-        read: |test, text| add_nodes(test, text.lines().map(str::trim).filter(|id| !id.is_empty())),
+        // A byte order mark starts a file that was joined to one without a final newline.
+        read: |test, text| add_nodes(test, text.split(['\n', '\u{feff}']).map(str::trim).filter(|id| !id.is_empty())),
         note: |_, text| text.trim().is_empty().then(|| "the file lists no nodes".to_owned()),
         ..OPTION
     },
