@@ -129,6 +129,16 @@ fn a_quoted_path_in_a_shell_command_starts_at_the_folder_of_the_file() {
         ("'./my server.sh'", script.clone()),
         (r#" "./my server.sh" "./settings" "$NODE  a""#, format!(r#" {script} {settings} "$NODE  a""#)),
         (r"sh ./my\ server.sh # Ada's", format!("sh {script} # Ada's")),
+        (
+            "cat ./settings;cat <./settings|(cat ./settings)&",
+            format!("cat {settings};cat <{settings}|(cat {settings})&"),
+        ),
+        (r"./my\ server.sh; true", format!("{script}; true")),
+        (r#"bash -c "./settings -v; serve ./settings""#, format!(r#"bash -c "{settings} -v; serve {settings}""#)),
+        ("bash -c 'serve ./settings'", format!("bash -c 'serve {}'", settings.replace('\'', r"'\''"))),
+        ("serve --from='./settings' './settings;'", "serve --from='./settings' './settings;'".to_owned()),
+        (r#"sed 's|./||' "a (./settings)" './ x'"#, r#"sed 's|./||' "a (./settings)" './ x'"#.to_owned()),
+        (r#"sh -ec 'sed "s|./||"'"#, r#"sh -ec 'sed "s|./||"'"#.to_owned()),
         (r#"bash -c "serve ./settings -v""#, format!(r#"bash -c "serve {settings} -v""#)),
         (r#"bash -c 'sh "./my server.sh" -v'"#, format!("bash -c 'sh {} -v'", script.replace('\'', r"'\''"))),
     ] {
