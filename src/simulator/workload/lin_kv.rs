@@ -41,7 +41,7 @@ const LATENCY_FACTOR: u32 = 10;
 
 pub(super) const LIN_KV: Descriptor = Descriptor {
     name: "lin-kv",
-    about: "registers with compare-and-set; needs --concurrency 2n or 4n",
+    about: "registers with compare-and-set",
     built_in: Some(BuiltIn {
         operations: |options| {
             let random = RegisterOperations::new(options)?;
