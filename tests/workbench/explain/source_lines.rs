@@ -168,6 +168,18 @@ fn the_branches_that_never_ran_are_listed_for_python_and_go() {
 }
 
 #[test]
+fn the_branches_of_a_program_are_listed_before_those_of_its_library() {
+    if !super::is_possible() {
+        return;
+    }
+    // The program's name comes after `node.py` in the alphabet. A single node sends nothing to its peers.
+    let run = super::Run::of("txn_leader.py", "-w txn-rw-register --node-count 1 --time-limit 1", 1);
+    let listed = run.explained(&["--unreached"]);
+    let (own, library) = (listed.rfind("txn_leader.py:"), listed.find("node.py:"));
+    assert!(own.is_some() && own < library, "{listed}");
+}
+
+#[test]
 fn a_replay_finds_the_source_lines_of_a_passing_test_unless_the_program_has_changed() {
     let Some(program) = Program::python("node.py", "python3") else { return };
     let test = "test -w echo --node-count 1 --rate 0.01 --time-limit 1 --virtual-time --seed 1 --bin ./node -- lies";
