@@ -31,7 +31,8 @@ fn a_storm_gets_one_line_in_a_test_and_in_a_swarm_once_it_is_costly() {
         [(TEST, 0, 1), (TEST, 10_000, 0), ("swarm --seeds 2 --no-shrink --nemesis none", 0, 1)]
     {
         let stderr = run(&folder(), &format!("GLOOMERS_PROGRESS_DELAY={delay} gloomers {command} {options}")).stderr;
-        let note = r#" server messages per operation so far; {"type":"news","value":0} was sent "#;
+        // The line follows the first burst, in which no message is repeated.
+        let note = " server messages per operation so far (seed ";
         assert_eq!(stderr.matches(note).count(), lines, "{command}: {stderr}");
     }
 }

@@ -121,7 +121,7 @@ fn the_line_about_a_storm_stays_whole_and_leaves_no_bar_behind() {
                    --bin \"$SOURCES/no_progress.py\" -- retries";
     for command in ["test --virtual-time --seed 1", "swarm --seeds 1 --no-shrink --loss 0"] {
         let Some(screen) = screen_after(&Folder::new(), &format!("gloomers {command} {options}")) else { return };
-        assert!(mentions(&screen, "per operation so far;") && mentions(&screen, "(seed 1)"), "{screen}");
+        assert!(mentions(&screen, "per operation so far (seed 1)"), "{screen}");
         assert!(!screen.contains(['█', '░']), "{screen}");
     }
 }

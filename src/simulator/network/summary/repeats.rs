@@ -68,7 +68,11 @@ impl RepeatCounter {
         self.has_forgotten = true;
     }
 
+    /// Returns the message with the most copies, unless none was sent twice.
     pub(super) fn most_repeated(&self) -> Option<RepeatedMessage> {
+        if self.max_count < 2 {
+            return None;
+        }
         let body = body::quote(self.leader.as_ref()?, ",");
         Some(RepeatedMessage { body, count: self.max_count, is_lower_bound: self.has_forgotten })
     }

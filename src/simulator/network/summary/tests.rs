@@ -70,6 +70,14 @@ fn errors_and_calls_to_services_count_but_acknowledgments_and_clients_do_not() {
 }
 
 #[test]
+fn a_message_that_was_sent_once_is_not_the_most_repeated() {
+    let mut run = Run::new();
+    run.deliver(1, "n0", "n1", r#"{"value":1}"#);
+    run.deliver(1, "n0", "n1", r#"{"value":2}"#);
+    assert_eq!(run.0.summary.most_repeated(), None);
+}
+
+#[test]
 fn a_repeated_message_is_found_among_more_messages_than_can_be_counted() {
     let mut run = Run::new();
     for value in 0..MAX_DISTINCT + 10_000 {
