@@ -95,6 +95,25 @@ fn a_value_that_a_restart_loses_breaks_only_the_durable_rule_and_shrinks_to_the_
 }
 
 #[test]
+fn a_violation_after_the_history_is_shown_with_the_restart_that_preceded_it() {
+    let Some(folder) = Fixture::new() else { return };
+    folder.write_steps(&["slow n2 1ms", "end-slow", "kill n1"]);
+    let test = format!("{TEST} --virtual-time --experiments 0 --scenario steps.toml -- durable");
+    for command in [(&*test, 1), ("explain", 0)] {
+        let report = folder.expect(command.0, command.1, &["n1 was killed, then restarted at"]);
+        assert!(!mentions(&report, "not restarted"), "{report}");
+    }
+}
+
+#[test]
+fn a_malformed_fact_is_reported_without_a_sample_of_the_operations() {
+    let Some((folder, node)) = program("fails_a_check.py") else { return };
+    let test = TEST.replace("./node", &format!("'{}' --virtual-time -- garbles-a-fact", node.display()));
+    let report = folder.run_quoted(&test).expect_status(2);
+    assert!(mentions(&report, "malformed facts") && !mentions(&report, "(message "), "{report}");
+}
+
+#[test]
 fn a_shrunk_plan_keeps_the_operations_that_its_violation_needs() {
     let Some(folder) = Fixture::new() else { return };
     // The operations that follow an empty plan would violate the fact too, but no trace could show them.
