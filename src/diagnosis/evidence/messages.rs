@@ -248,6 +248,10 @@ impl<'a> Evidence<'a> {
         self.journal.crashes().iter().any(|crash| &*crash.node == host)
     }
 
+    pub(crate) fn has_crashed_by(&self, host: &str, time: Time) -> bool {
+        self.journal.crashes().iter().any(|crash| &*crash.node == host && crash.at <= time)
+    }
+
     pub(crate) fn has_crashed_or_is_muted(&self, node: &str) -> bool {
         self.has_crashed(node) || self.journal.mutes().iter().any(|mute| &*mute.node == node)
     }

@@ -223,9 +223,22 @@ impl Journal {
         }
     }
 
-    /// Adds the nodes that crashed.
+    /// Adds the nodes that crashed, and marks the later messages to them as discarded. Like Maelstrom's, our network
+    /// counts those messages as received, and the stored journals of earlier releases call them delivered.
     #[must_use]
-    pub fn with_crashes(self, crashes: Vec<CrashRecord>) -> Self {
+    pub fn with_crashes(mut self, crashes: Vec<CrashRecord>) -> Self {
+        for crash in &crashes {
+            // A process with a dead thread may have gone on for a moment.
+            let last_sent = self.records.iter().rfind(|record| record.src == crash.node).map(|record| record.sent);
+            let end = last_sent.map_or(crash.at, |sent| sent.max(crash.at));
+            for record in self.records.iter_mut().filter(|record| record.dest == crash.node) {
+                for (at, fate) in &mut record.fates {
+                    if *fate == Fate::Delivered && *at > end {
+                        *fate = Fate::Discarded;
+                    }
+                }
+            }
+        }
         Self { crashes, ..self }
     }
 

@@ -18,7 +18,7 @@ pub enum Fate {
     Partitioned,
     /// The message was dropped by random or scripted message loss.
     Lost,
-    /// The message was queued for a killed node, and was discarded when the node restarted.
+    /// The message was for a node that had crashed, or for a killed node, whose restart discarded it.
     Discarded,
     /// The message was never sent because its sender was muted.
     Ignored,
