@@ -19,6 +19,7 @@ mod shrinking;
 mod slow_start;
 mod source_lines;
 mod trace;
+mod unread_fields;
 mod workloads;
 
 use oracle::Oracle;

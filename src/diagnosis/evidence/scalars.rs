@@ -1,7 +1,10 @@
 //! Visits the numbers, strings and member names in a message body, each with its path and the keys around it.
 
+use std::fmt::Arguments;
+
+use gossip_gloomers_checker::edn::Ints;
 use gossip_gloomers_checker::json;
-use gossip_gloomers_simulator::network::{EmbeddedList, MessageRecord};
+use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::roles::{ENVELOPE, Role, Roles};
 use serde_json::{Map, Value as Json};
 
@@ -14,26 +17,37 @@ pub(super) enum Keying {
     Unkeyed,
 }
 
+/// A number, string or member name that may be the key of a value.
+pub(super) struct Key {
+    pub(super) path: String,
+    /// The key as text, without quotes.
+    pub(super) text: String,
+}
+
 /// A number, string or member name that may be a value.
 pub(super) struct Scalar<'w> {
     pub(super) path: &'w str,
     /// The scalar as JSON text.
     pub(super) text: &'w str,
     pub(super) role: Option<Role>,
+    keying: Keying,
     /// The candidate keys among the scalar's siblings and ancestors.
-    keys_in_scope: &'w [String],
+    keys_in_scope: &'w [Key],
     /// The scalar's own index in `keys_in_scope`, because a scalar cannot be its own key.
     key_index: Option<usize>,
 }
 
 impl Scalar<'_> {
-    /// Returns the keys that the scalar may belong to.
-    pub(super) fn keys(&self) -> impl Iterator<Item = &String> {
-        self.keys_in_scope.iter().enumerate().filter(|(index, _)| Some(*index) != self.key_index).map(|(_, key)| key)
+    /// Returns the keys that the scalar may belong to. If values have no keys, that is a single `None`.
+    pub(super) fn keys(&self) -> impl Iterator<Item = Option<&Key>> {
+        let no_key = if self.keying == Keying::Unkeyed { Some(None) } else { None };
+        let others = self.keys_in_scope.iter().enumerate().filter(|(index, _)| Some(*index) != self.key_index);
+        others.map(|(_, key)| Some(key)).chain(no_key)
     }
 
-    pub(super) fn has_key(&self, key: &str) -> bool {
-        self.keys().any(|it| it == key)
+    /// Returns whether the scalar is the name of a member.
+    pub(super) fn is_name(&self) -> bool {
+        self.path.ends_with("{}")
     }
 }
 
@@ -75,10 +89,20 @@ pub(super) fn visit_scalars(roles: &Roles, keying: Keying, record: &MessageRecor
     // Any field may hold the key of another field, so all keys come into scope before the first visit.
     let mut walk = Walk { keying, keys_in_scope: Vec::new(), visit };
     let mut values: Vec<_> = fields.iter().map(|(name, json)| BodyValue::new(json, role_of(name))).collect();
-    walk.push_sibling_keys(&mut values);
+    walk.push_member_keys(message_type, &fields, &mut values);
+
+    let long_list = long_list_in(record);
     for (name, value) in fields.keys().zip(values) {
-        walk.visit_field(&format!("{message_type}.{name}"), name, value, record);
+        let list = long_list.as_ref().filter(|(field, _)| field == name).map(|(_, list)| *list);
+        walk.visit_field(&format!("{message_type}.{name}"), name, value, list);
     }
+}
+
+/// Returns the field of a message whose long list the journal stores outside the body, and that list.
+fn long_list_in(record: &MessageRecord) -> Option<(String, &Ints)> {
+    let list = record.array.as_ref()?;
+    let members = json::members(&record.body).ok()?;
+    members.iter().find_map(|(name, value)| Some((name.to_string(), list.list_at(&record.body, value.get())?)))
 }
 
 /// A JSON value at any depth of a message body.
@@ -100,54 +124,61 @@ impl<'j> BodyValue<'j> {
 struct Walk<'v> {
     keying: Keying,
     /// A stack of the candidate keys among the siblings and ancestors of the current value.
-    keys_in_scope: Vec<String>,
+    keys_in_scope: Vec<Key>,
     visit: &'v mut dyn FnMut(&Scalar<'_>),
 }
 
 impl Walk<'_> {
-    /// Visits a top-level field of `record`. The field's name is in scope meanwhile, because it may be a key.
-    fn visit_field(&mut self, path: &str, name: &str, value: BodyValue<'_>, record: &MessageRecord) {
+    /// Visits a top-level field, or the `long_list` that it stands for. The field's name is in scope meanwhile, because
+    /// it may be a key.
+    fn visit_field(&mut self, path: &str, name: &str, value: BodyValue<'_>, long_list: Option<&Ints>) {
         let outer_key_count = self.keys_in_scope.len();
         if self.keying == Keying::Keyed {
-            self.keys_in_scope.push(name.to_owned());
+            self.keys_in_scope.push(Key { path: "{}".to_owned(), text: name.to_owned() });
         }
-
-        // The journal stores a long list outside the body, and leaves an empty array in its place.
-        let is_empty_array = value.json.as_array().is_some_and(Vec::is_empty);
-        if !is_empty_array {
-            self.visit_value(path, value);
-        } else if let Some(long_list) = &record.array {
-            self.visit_long_list(path, long_list, value.role);
+        match long_list {
+            Some(long_list) => self.visit_long_list(path, long_list, value.role),
+            None => self.visit_value(path, value),
         }
         self.keys_in_scope.truncate(outer_key_count);
     }
 
     /// Brings a value into scope as a key, if it can be one, and returns its index in `keys_in_scope`.
-    fn push_key(&mut self, candidate: &Json, role: Option<Role>) -> Option<usize> {
-        if self.keying == Keying::Unkeyed || role.is_some_and(|role| role != Role::Key) {
+    fn push_key(&mut self, path: Arguments<'_>, candidate: BodyValue<'_>) -> Option<usize> {
+        if self.keying == Keying::Unkeyed || candidate.role.is_some_and(|role| role != Role::Key) {
             return None;
         }
-        let key = match candidate {
+        let text = match candidate.json {
             Json::String(text) => text.clone(),
-            Json::Number(_) => candidate.to_string(),
+            Json::Number(number) => number.to_string(),
             Json::Null | Json::Bool(_) | Json::Array(_) | Json::Object(_) => return None,
         };
-        self.keys_in_scope.push(key);
+        self.keys_in_scope.push(Key { path: path.to_string(), text });
         Some(self.keys_in_scope.len() - 1)
     }
 
-    /// Brings the siblings that can be keys into scope, and sets their `key_index`. This must precede their visits,
-    /// because a key may follow its value.
-    fn push_sibling_keys(&mut self, siblings: &mut [BodyValue<'_>]) {
-        for sibling in siblings {
-            sibling.key_index = self.push_key(sibling.json, sibling.role);
+    /// Brings the `values` of the `members` at `path` into scope as keys, and sets their `key_index`. This must precede
+    /// their visits, because a key may follow its value.
+    fn push_member_keys(&mut self, path: &str, members: &Map<String, Json>, values: &mut [BodyValue<'_>]) {
+        for (name, value) in members.keys().zip(values) {
+            // In `{"9": 4, "8": 3}`, the numbers are values of their names, not keys for each other.
+            if !is_number(name) {
+                value.key_index = self.push_key(format_args!("{path}.{name}"), *value);
+            }
         }
     }
 
     /// Passes a scalar to the visitor, unless the protocol defines it as something other than a value.
     fn visit_scalar(&mut self, path: &str, text: &str, role: Option<Role>, key_index: Option<usize>) {
         if role.is_none_or(|role| role == Role::Values) {
-            (self.visit)(&Scalar { path, text, role, keys_in_scope: &self.keys_in_scope, key_index });
+            (self.visit)(&Scalar {
+                path,
+                text,
+                role,
+                keying: self.keying,
+                keys_in_scope: &self.keys_in_scope,
+                key_index,
+            });
         }
     }
 
@@ -165,10 +196,10 @@ impl Walk<'_> {
     }
 
     /// Visits the integers of a long list at `path[]`. All get the role of the first element, and none is a key.
-    fn visit_long_list(&mut self, path: &str, long_list: &EmbeddedList, role: Option<Role>) {
+    fn visit_long_list(&mut self, path: &str, long_list: &Ints, role: Option<Role>) {
         let element_path = format!("{path}[]");
         let element_role = role.and_then(|role| role.of_element(0));
-        long_list.list().iter().for_each(|element| {
+        long_list.iter().for_each(|element| {
             self.visit_scalar(&element_path, itoa::Buffer::new().format(element), element_role, None);
         });
     }
@@ -183,7 +214,9 @@ impl Walk<'_> {
         // In `{"9": [1, 4, 8]}`, the numbers are values of key 9, not keys for each other.
         let is_under_numeric_key = path.ends_with(NUMERIC_NAME);
         if !is_under_numeric_key {
-            self.push_sibling_keys(&mut elements);
+            for (element, suffix) in elements.iter_mut().zip(TUPLE_SUFFIXES) {
+                element.key_index = self.push_key(format_args!("{path}{suffix}"), *element);
+            }
         }
 
         let is_within_array = path.ends_with(']');
@@ -203,7 +236,7 @@ impl Walk<'_> {
         let member_role = role.and_then(Role::of_members);
         let name_path = format!("{path}{{}}");
         let mut values: Vec<_> = members.values().map(|json| BodyValue::new(json, member_role)).collect();
-        self.push_sibling_keys(&mut values);
+        self.push_member_keys(path, members, &mut values);
 
         for (name, value) in members.keys().zip(values) {
             // A name may itself be a value, or the key of its own member.
@@ -212,16 +245,11 @@ impl Walk<'_> {
             self.visit_value(&name_path, name_as_value);
 
             let segment = if is_number(name) { NUMERIC_NAME } else { name };
-            self.visit_under_key(&format!("{path}.{segment}"), name_as_value, value);
+            let outer_key_count = self.keys_in_scope.len();
+            self.push_key(format_args!("{name_path}"), name_as_value);
+            self.visit_value(&format!("{path}.{segment}"), value);
+            self.keys_in_scope.truncate(outer_key_count);
         }
-    }
-
-    /// Visits a value with one more candidate key in scope.
-    fn visit_under_key(&mut self, path: &str, key: BodyValue<'_>, value: BodyValue<'_>) {
-        let outer_key_count = self.keys_in_scope.len();
-        self.push_key(key.json, key.role);
-        self.visit_value(path, value);
-        self.keys_in_scope.truncate(outer_key_count);
     }
 }
 

@@ -10,7 +10,6 @@ use crate::evidence::bodies::TracedItem;
 use crate::evidence::{ClientOp, Evidence};
 use crate::explain::Hint;
 use crate::explain::calls::{self, KvCall};
-use crate::explain::operations::written_items;
 
 /// Returns the first hint that matches the service calls of these transactions.
 pub(super) fn hint(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txns: &[ClientOp<'_>]) -> Option<Hint> {
@@ -22,7 +21,7 @@ pub(super) fn hint(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txns: &[Client
 
 /// Returns a hint if a failed transaction stored one of its writes, or a successful one did not.
 fn misreported_write(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>) -> Option<Hint> {
-    written_items(txn.invocation).iter().find_map(|item| {
+    TracedItem::sent_by(txn.invocation).iter().find_map(|item| {
         written_before_abort(evidence, calls, txn, item).or_else(|| calls::never_stored(evidence, calls, txn, item))
     })
 }
@@ -50,7 +49,7 @@ fn written_before_abort(
 /// reads omit.
 fn reads_of_earlier_attempt(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>) -> Option<Hint> {
     let completion = txn.completion?;
-    let writes = written_items(txn.invocation);
+    let writes = TracedItem::sent_by(txn.invocation);
     let RetriedCommit { failed, succeeded, database } = RetriedCommit::find(evidence, calls, txn, &writes)?;
 
     // The value must have come from another transaction, between the two attempts.
@@ -150,7 +149,7 @@ fn are_in_conflict(call: &KvCall<'_>, other: &KvCall<'_>) -> bool {
 /// Returns the calls during a transaction that read one of its keys or stored one of its writes.
 fn calls_for<'c, 'a>(evidence: &Evidence<'_>, calls: &'c [KvCall<'a>], txn: ClientOp<'_>) -> Vec<&'c KvCall<'a>> {
     let keys: Vec<_> = txn_steps(&txn.invocation.value).map(|step| step.key.to_json()).collect();
-    let writes = written_items(txn.invocation);
+    let writes = TracedItem::sent_by(txn.invocation);
 
     let mut txn_calls = calls::during(evidence, calls, txn);
     txn_calls.retain(|call| {

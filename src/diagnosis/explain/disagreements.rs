@@ -12,7 +12,7 @@ use crate::evidence::run_info::DivergedRegister;
 use crate::evidence::{ClientOp, Evidence, OpTime as _};
 use crate::excerpt::Focus;
 use crate::explain::journey::{Journey, TracedValue, ValueToTrace};
-use crate::explain::operations::{txn_writes, written_items};
+use crate::explain::operations::txn_writes;
 use crate::explain::unexplained::quote_operations;
 use crate::explain::{Claim, Explanation, ExplanationStep, Topic};
 
@@ -116,8 +116,7 @@ impl<'a> UnreplicatedWrite<'a> {
     fn trace(evidence: &Evidence<'a>, key: Value, value: Value, lacking_node: &'a str) -> Option<Self> {
         let txn = evidence.operations().find(|txn| txn_writes(txn.invocation).any(|it| it == (&key, &value)))?;
         let wanted = ValueToTrace { item: TracedItem::keyed(&key, &value), adds: vec![txn] };
-        let TracedValue { journey, .. } =
-            TracedValue::trace_all(evidence, written_items, &[wanted]).into_iter().next()?;
+        let TracedValue { journey, .. } = TracedValue::trace_all(evidence, &[wanted]).into_iter().next()?;
         Some(Self { invocation: txn.invocation, key, value, lacking_node, journey })
     }
 
@@ -161,7 +160,7 @@ fn was_never_sent(evidence: &Evidence<'_>, journey: &Journey<'_>, node: &str, si
 
 /// Returns the types of the messages between servers in which written values can be recognized.
 fn traceable_types(evidence: &Evidence<'_>) -> Vec<Option<String>> {
-    let paths = evidence.value_paths(written_items);
+    let paths = evidence.value_paths();
     let types: BTreeSet<_> = evidence.server_messages().filter_map(MessageRecord::kind).collect();
     types.into_iter().filter(|message_type| paths.has_message_type(message_type)).map(Some).collect()
 }

@@ -8,12 +8,11 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_checker::json;
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::MessageRecord;
-use serde_json::Map;
 
 use crate::evidence::bodies::TracedItem;
 use crate::evidence::{Evidence, OpTime as _};
 use crate::explain::journey::{FirstReceipt, Journey, TracedValue};
-use crate::explain::operations::{added_items, is_add, read_includes};
+use crate::explain::operations::{is_add, read_includes};
 use crate::explain::{BatchValue, Claim, ExplanationStep, Hint, Witness, stuck};
 
 /// A sender that has been silent for less than this multiple of its longest retry interval may just be backing off.
@@ -25,25 +24,25 @@ const MAX_COMPARED: usize = 1_000;
 /// The maximum number of values in a batch that a hint lists.
 const MAX_BATCH: usize = 12;
 
-/// Returns whether any field of a message is a list.
-fn has_list(record: &MessageRecord) -> bool {
-    serde_json::from_str(&record.full_body())
-        .is_ok_and(|body: Map<_, _>| body.values().any(serde_json::Value::is_array))
-}
-
-/// Returns the lists among the fields of a message. A long list that the journal stores apart from the body appears
-/// empty.
-fn lists_in(record: &MessageRecord) -> Vec<Vec<Value>> {
+/// Returns the lists of values among the fields of a message. A long list that the journal stores apart from the body
+/// appears empty.
+fn lists_in(evidence: &Evidence<'_>, record: &MessageRecord) -> Vec<Vec<Value>> {
     // The parser rejects a body that is nested too deeply. Such a message contributes nothing to a hint.
-    let Ok(body) = json::value(&record.body) else { return Vec::new() };
-    let fields = body.entries().unwrap_or_default();
-    let lists = fields.iter().filter_map(|(_, field)| field.items());
-    lists.map(|items| items.map(Cow::into_owned).collect()).collect()
+    let Ok(members) = json::members(&record.body) else { return Vec::new() };
+    let mut lists = Vec::new();
+    for (name, field) in &members {
+        if evidence.value_paths().has_list(record, name)
+            && let Ok(list) = json::value(field.get())
+        {
+            lists.extend(list.items().map(|items| items.map(Cow::into_owned).collect()));
+        }
+    }
+    lists
 }
 
 /// Returns whether messages of this one's type carry the values of the set.
 fn type_holds_values(evidence: &Evidence<'_>, record: &MessageRecord) -> bool {
-    record.kind().is_some_and(|kind| evidence.value_paths(added_items).has_message_type(&kind))
+    record.kind().is_some_and(|kind| evidence.value_paths().has_message_type(&kind))
 }
 
 /// Proof that a node had a value, and a later read on that node which lacks the value.
@@ -87,7 +86,7 @@ fn message_witnesses(
     for message in journey.carriers.iter().filter(|it| &*it.src == node) {
         let sent_us = evidence.us(message.sent);
         // Forwarding a value immediately, or on its own, does not prove that the node stored it.
-        if received_us < sent_us && sent_us < lacked_us && has_list(message) {
+        if received_us < sent_us && sent_us < lacked_us && !lists_in(evidence, message).is_empty() {
             witnesses.push((sent_us, Witness::Message(message.id)));
         }
     }
@@ -214,7 +213,7 @@ pub(super) fn in_batch(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
 
     let node = evidence.node_of(read);
     let receipt = journey.first_receipt(node)?;
-    let batch = lists_in(receipt.message).into_iter().find(|list| list.contains(value))?;
+    let batch = lists_in(evidence, receipt.message).into_iter().find(|list| list.contains(value))?;
     // The hint lists the whole batch.
     if batch.len() > MAX_BATCH {
         return None;
@@ -242,7 +241,7 @@ fn values_known_before(evidence: &Evidence<'_>, node: &str, receipt: FirstReceip
         .filter(|it| it.arrivals().any(|at| at <= time))
         .collect();
     let recent_batches = earlier_batches.into_iter().rev().take(MAX_COMPARED);
-    let from_servers = recent_batches.flat_map(lists_in).flatten();
+    let from_servers = recent_batches.flat_map(|batch| lists_in(evidence, batch)).flatten();
 
     let local_adds = evidence.successes().filter(|op| is_add(op) && evidence.node_of(op) == node);
     let from_clients = local_adds.filter(|add| add.time_us() < evidence.us(time)).map(|add| add.value.clone());
@@ -253,7 +252,7 @@ fn values_known_before(evidence: &Evidence<'_>, node: &str, receipt: FirstReceip
 fn has_foreign_values(evidence: &Evidence<'_>, read: &Op) -> bool {
     let node = evidence.node_of(read);
     let local_invocations = evidence.invocations().filter(|op| evidence.node_of(op) == node);
-    let added_locally: HashSet<_> = local_invocations.flat_map(added_items).collect();
+    let added_locally: HashSet<_> = local_invocations.flat_map(TracedItem::sent_by).collect();
     read.value.items().into_iter().flatten().any(|item| !added_locally.contains(&TracedItem::unkeyed(&item)))
 }
 

@@ -1,6 +1,5 @@
 //! Reads the contents of an operation: its error, the elements of a set, and the micro-operations of a transaction.
 
-use crate::evidence::bodies::TracedItem;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, TxnStep, txn_steps};
 use gossip_gloomers_checker::quote::truncate_chars;
@@ -38,11 +37,6 @@ pub(super) fn is_add(op: &Op) -> bool {
     matches!(&*op.f, "add" | "broadcast")
 }
 
-/// Returns the values that an operation adds to a set.
-pub(super) fn added_items(op: &Op) -> Vec<TracedItem> {
-    if is_add(op) { vec![TracedItem::unkeyed(&op.value)] } else { Vec::new() }
-}
-
 /// Returns whether a read of a set returned the value.
 pub(super) fn read_includes(read: &Op, value: &Value) -> bool {
     match (&read.value, value) {
@@ -54,11 +48,6 @@ pub(super) fn read_includes(read: &Op, value: &Value) -> bool {
 /// Returns the key and value of each write in a transaction.
 pub(super) fn txn_writes(op: &Op) -> impl Iterator<Item = (&Value, &Value)> {
     txn_steps(&op.value).filter(TxnStep::is_write).map(|step| (step.key, step.value))
-}
-
-/// Returns the values that a transaction writes, each with its key.
-pub(super) fn written_items(op: &Op) -> Vec<TracedItem> {
-    txn_writes(op).map(|(key, value)| TracedItem::keyed(key, value)).collect()
 }
 
 /// Returns whether an operation asks a node to change its data.

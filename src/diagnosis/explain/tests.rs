@@ -208,20 +208,26 @@ fn a_value_dropped_twice_is_explained_with_both_messages_and_the_heal() {
 }
 
 #[test]
-fn an_unforwarded_value_is_explained_with_the_nodes_that_had_it() {
-    let mut run = Run::new(0.0);
-    for (value, ms) in [(3, 1_000), (4, 1_005)] {
-        run.broadcast(2, value, ms);
+fn an_unforwarded_value_is_called_never_sent_unless_a_text_may_hide_it() {
+    for (further_field, may_hide) in [(r#""seq":4"#, false), (r#""packed":"BA==""#, true)] {
+        let mut run = Run::new(0.0);
+        for (value, ms) in [(3, 1_000), (4, 1_005)] {
+            run.broadcast(2, value, ms);
+        }
+        run.send("n2", "n1", r#"{"type":"gossip","values":[4]}"#, 1_100);
+        run.send("n2", "n0", r#"{"type":"gossip","values":[3]}"#, 1_100);
+        run.send("n0", "n1", &format!(r#"{{"type":"other",{further_field}}}"#), 1_100);
+        run.send("n1", "n0", &format!(r#"{{"type":"other",{further_field}}}"#), 1_100);
+        run.deliver(1_110);
+        run.read(0, "[3]", 21_000);
+
+        let explanations = run.explained(None);
+        let four = explanations.iter().find(|it| it.value.as_deref() == Some("4")).expect("it is lost");
+        assert_eq!(claims(four)[1], had("n1", 1_110, 4));
+        let others = StepFact::OtherMessages { node: "n0".to_owned(), since_us: 1_005_000, is_visible: true };
+        assert_eq!(four.steps[2].fact() == Some(&others), may_hide);
+        assert_eq!(four.steps[2].claim == Claim::NotSent, !may_hide);
     }
-    run.send("n2", "n1", r#"{"type":"gossip","values":[4]}"#, 1_100);
-    run.send("n2", "n0", r#"{"type":"gossip","values":[3]}"#, 1_100);
-    run.deliver(1_110);
-    run.read(0, "[3]", 21_000);
-    let explanations = run.explained(None);
-    let four = explanations.iter().find(|explanation| explanation.value.as_deref() == Some("4")).expect("it is lost");
-    assert_eq!(claims(four)[1], had("n1", 1_110, 4));
-    let others = StepFact::OtherMessages { node: "n0".to_owned(), since_us: 1_005_000, is_visible: true };
-    assert_eq!(four.steps[2].fact(), Some(&others));
 }
 
 #[test]

@@ -237,6 +237,7 @@ impl Oracle {
                         "{step}: {message}"
                     );
                     assert!(self.deliveries(message).any(|delivered| Some(delivered) == at), "{step}: {message}");
+                    assert!(self.could_sender_have_value(message, context), "{step}: {message}");
                 }
             }
             "not-sent" => self.assert_not_sent(step, context),
@@ -246,6 +247,27 @@ impl Oracle {
             other => panic!("unknown claim: {other}"),
         }
         true
+    }
+
+    /// Returns whether a chain of delivered messages leads from a client to the sender of `message`, each of which
+    /// carries the value being explained. Whatever a service has, any node may have read.
+    fn could_sender_have_value(&self, message: &Value, context: &Context<'_>) -> bool {
+        let mut received_us: HashMap<&Value, i64> = HashMap::new();
+        for candidate in self.messages.iter().filter(|it| self.is_relevant(it, context)) {
+            let sent_us = self.sent_us(candidate);
+            let has_received = |host: &Value| received_us.get(host).is_some_and(|us| *us <= sent_us);
+            let had_value = !self.is_server(&candidate["src"])
+                || has_received(&candidate["src"])
+                || bodies::SERVICES.iter().any(|service| has_received(&Value::from(*service)));
+            if candidate["id"] == message["id"] {
+                return had_value || context.wanted.is_none();
+            }
+            if had_value && let Some(us) = self.deliveries(candidate).min() {
+                let first_us = received_us.entry(&candidate["dest"]).or_insert(us);
+                *first_us = us.min(*first_us);
+            }
+        }
+        false
     }
 
     /// Asserts that a step cites messages, and states their sender, receiver and fate correctly.

@@ -1,48 +1,83 @@
 //! Tests for inferring value paths and finding the messages that carry a value.
 
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::network::Header;
+use gossip_gloomers_simulator::network::{Fate, Header};
 use gossip_gloomers_simulator::workload::WorkloadKind;
+use serde_json::json;
 
 use super::*;
 
-fn records(bodies: &[(u64, &str)]) -> Vec<MessageRecord> {
-    let record = |(id, (ms, body)): (u64, &(u64, &str))| MessageRecord {
+/// A message that arrives at once.
+fn record(id: u64, ms: u64, [src, dest]: [&str; 2], body: &str) -> MessageRecord {
+    MessageRecord {
         id,
-        src: "n0".into(),
-        dest: "n1".into(),
-        body: (*body).into(),
+        src: src.into(),
+        dest: dest.into(),
+        body: body.into(),
         header: Header::parse(body, None),
         array: None,
-        sent: Time::from_millis(*ms),
-        fates: std::iter::empty().collect(),
+        sent: Time::from_millis(ms),
+        fates: std::iter::once((Time::from_millis(ms), Fate::Delivered)).collect(),
         is_duplicated: false,
-    };
-    (0..).zip(bodies).map(record).collect()
+    }
+}
+
+fn no_values() -> ClientValues {
+    ClientValues::new(&(0..20).map(|index| format!("n{index}")).collect::<Vec<_>>())
 }
 
 fn item(key: Option<&str>, value: &str) -> TracedItem {
     TracedItem { key: key.map(str::to_owned), value: value.to_owned() }
 }
 
+/// Returns the positions of the `bodies` that carry `wanted`. n0 has been given the `known` items, and sends each body
+/// to a node of its own.
 fn found(bodies: &[(u64, &str)], known: &[(TracedItem, u64)], wanted: &TracedItem) -> Vec<usize> {
-    found_if_given_to("n0", bodies, known, wanted)
+    let to_own_node = |(id, (ms, body)): (u64, &(u64, &str))| record(id, *ms, ["n0", &format!("n{}", id + 1)], body);
+    let records: Vec<_> = (0..).zip(bodies).map(to_own_node).collect();
+    let mut given = no_values();
+    for (item, ms) in known {
+        given.add("n0", item.clone(), Time::from_millis(*ms));
+    }
+    let roles = Roles::of(WorkloadKind::Kafka.descriptor().bodies);
+    let paths = ValuePaths::infer(roles, &records.iter().collect::<Vec<_>>(), &[], &given);
+    paths.carriers(records.iter(), std::slice::from_ref(wanted)).swap_remove(0)
 }
 
-fn found_if_given_to(
-    node: &str,
-    bodies: &[(u64, &str)],
-    known: &[(TracedItem, u64)],
-    wanted: &TracedItem,
-) -> Vec<usize> {
-    let records = records(bodies);
-    let mut given = ClientValues::default();
-    for (item, ms) in known {
-        given.add(node, item.clone(), Time::from_millis(*ms));
+/// A run of broadcast, in which each event takes a millisecond.
+struct Run {
+    given: ClientValues,
+    records: Vec<MessageRecord>,
+    ms: u64,
+}
+
+impl Run {
+    fn new() -> Self {
+        Self { given: no_values(), records: Vec::new(), ms: 0 }
     }
-    let maximum = given.running_maximum();
-    let paths = ValuePaths::infer(Roles::of(WorkloadKind::Kafka.descriptor().bodies), records.iter(), given, &maximum);
-    paths.carriers(records.iter(), std::slice::from_ref(wanted)).swap_remove(0)
+
+    fn give(&mut self, node: &str, value: u64) {
+        self.ms += 1;
+        self.given.add(node, item(None, &value.to_string()), Time::from_millis(self.ms));
+    }
+
+    fn send(&mut self, src: &str, dest: &str, body: &serde_json::Value) {
+        self.ms += 1;
+        self.records.push(record(self.ms, self.ms, [src, dest], &body.to_string()));
+    }
+
+    fn read(&mut self, node: &str, values: impl Iterator<Item = u64>) {
+        self.send(node, "c1", &json!({"type": "read_ok", "messages": values.collect::<Vec<_>>()}));
+    }
+
+    fn infer(&self) -> ValuePaths {
+        let (replies, records): (Vec<_>, Vec<_>) = self.records.iter().partition(|record| &*record.dest == "c1");
+        ValuePaths::infer(Roles::of(WorkloadKind::Broadcast.descriptor().bodies), &records, &replies, &self.given)
+    }
+
+    fn paths(&self) -> Vec<String> {
+        self.infer().paths().map(str::to_owned).collect()
+    }
 }
 
 #[test]
@@ -71,19 +106,68 @@ fn message_ids_and_numbers_sent_before_the_value_do_not_match() {
 }
 
 #[test]
-fn a_counter_that_lags_behind_the_values_does_not_match() {
-    let texts: Vec<String> = (0..40).map(|n| format!("{{\"type\":\"g\",\"seq\":{},\"v\":[{n}]}}", n / 4)).collect();
-    let bodies: Vec<(u64, &str)> = texts.iter().map(|text| (50, &**text)).collect();
-    let known: Vec<_> = (0..40).map(|n| (item(None, &n.to_string()), 1)).collect();
-    assert_eq!(found(&bodies, &known, &item(None, "4")), [4]);
+fn a_field_is_rejected_if_its_sender_lacked_one_of_its_numbers() {
+    let mut run = Run::new();
+    for value in 0..40 {
+        run.give(if value == 20 { "n2" } else { "n0" }, value);
+        run.send("n0", "n1", &json!({"type": "index", "last": value}));
+    }
+    assert_eq!(run.paths(), [""; 0]);
 }
 
 #[test]
-fn a_counter_that_starts_ahead_of_the_values_does_not_match() {
-    let texts: Vec<_> = (0..400).map(|n| (n, format!("{{\"type\":\"g\",\"seq\":{},\"v\":{n}}}", 1 + n / 4))).collect();
-    let bodies: Vec<(u64, &str)> = texts.iter().map(|(ms, text)| (*ms, &**text)).collect();
-    let known: Vec<_> = (0..400).map(|n| (item(None, &n.to_string()), n)).collect();
-    assert_eq!(found(&bodies, &known, &item(None, "40")), [40]);
+fn a_counter_that_its_sender_could_have_had_is_not_confirmed_wherever_it_stands() {
+    let mut run = Run::new();
+    for value in 0..40 {
+        run.give("n0", value);
+        run.send("n0", "n1", &json!({"type": "news", "value": value, "round": value / 4, "deltas": [0, 0]}));
+        run.send("n1", "n0", &json!({"type": "ack", "upto": value}));
+        run.send("n0", "n1", &json!({"type": "status", "last": value, "hops": value % 4}));
+    }
+    run.read("n1", 0..40);
+    assert_eq!(run.paths(), ["news.value"]);
+    assert!(!run.infer().may_hide_value(Some(&"status".to_owned()), &[]));
+}
+
+#[test]
+fn a_backlog_looks_like_a_counter_until_a_read_confirms_it() {
+    let mut run = Run::new();
+    (0..40).for_each(|value| run.give("n0", value));
+    (0..40).for_each(|value| run.send("n0", "n1", &json!({"type": "next", "value": value})));
+    assert_eq!(run.paths(), [""; 0]);
+    run.read("n1", 0..40);
+    assert_eq!(run.paths(), ["next.value"]);
+}
+
+#[test]
+fn a_backlog_that_skips_the_values_of_other_nodes_is_confirmed_although_its_receiver_drops_it() {
+    for (count, expected) in [(7, &[][..]), (8, &["next.value"])] {
+        let mut run = Run::new();
+        (0..2 * count).for_each(|value| run.give(if value % 2 == 0 { "n2" } else { "n0" }, value));
+        (0..count).for_each(|half| run.send("n0", "n1", &json!({"type": "next", "value": 2 * half + 1})));
+        assert_eq!(run.paths(), expected);
+    }
+}
+
+#[test]
+fn any_message_may_hide_a_value_if_one_has_arrived_unseen() {
+    let mut run = Run::new();
+    (0..3).for_each(|value| run.give("n0", value));
+    run.send("n0", "n1", &json!({"type": "range", "first": 0, "last": 2}));
+    let may_hide = |run: &Run| run.infer().may_hide_value(Some(&"range".to_owned()), &[Some("range".to_owned())]);
+    assert!(!may_hide(&run));
+    run.read("n1", 0..3);
+    assert!(may_hide(&run));
+}
+
+#[test]
+fn one_scalar_in_a_hundred_may_be_invented() {
+    for (count, expected) in [(98, &[][..]), (99, &["news.values[]"])] {
+        let mut run = Run::new();
+        (0..count).for_each(|value| run.give("n0", value));
+        run.send("n0", "n1", &json!({"type": "news", "values": (0..count).chain([777]).collect::<Vec<_>>()}));
+        assert_eq!(run.paths(), expected);
+    }
 }
 
 #[test]
@@ -95,33 +179,10 @@ fn a_numeric_string_matches_the_number() {
 }
 
 #[test]
-fn deltas_do_not_match_but_a_list_of_old_values_does() {
-    let known: Vec<_> = (0..40).map(|n| (item(None, &n.to_string()), n)).collect();
-    let found = |body: &dyn Fn(u64) -> String| {
-        let texts: Vec<String> = (0..40).map(body).collect();
-        let bodies: Vec<(u64, &str)> = (10..).zip(texts.iter().map(|text| &**text)).collect();
-        found(&bodies, &known, &item(None, "1")).len()
-    };
-    assert_eq!(found(&|n| format!(r#"{{"type":"delta","plus":{}}}"#, n % 4)), 0);
-    assert_eq!(found(&|n| format!(r#"{{"type":"deltas","plus":[{0},{0},1]}}"#, n % 4)), 0);
-    assert_eq!(found(&|n| format!(r#"{{"type":"first","values":[0,1,2,{}]}}"#, 3 + n / 40)), 40);
-}
-
-#[test]
-fn deltas_in_a_short_run_are_recognized_because_the_sender_never_received_them() {
-    let known: Vec<_> = (0..12).map(|n| (item(None, &n.to_string()), n)).collect();
-    let texts: Vec<String> = (0..36).map(|n| format!(r#"{{"type":"delta","plus":{}}}"#, n % 12)).collect();
-    let bodies: Vec<(u64, &str)> = (12..).zip(texts.iter().map(|text| &**text)).collect();
-    let wanted = item(None, "1");
-    assert_eq!(found_if_given_to("n0", &bodies, &known, &wanted), [1, 13, 25]);
-    assert!(found_if_given_to("n2", &bodies, &known, &wanted).is_empty());
-}
-
-#[test]
 fn a_keyed_value_matches_only_next_to_or_under_its_key() {
     let bodies = [
-        (5, r#"{"type":"replicate","key":"9","msg":4}"#),
-        (5, r#"{"type":"replicate","key":"8","msg":4}"#),
+        (5, r#"{"type":"replicate","key":"9","msg":4,"seq":7}"#),
+        (5, r#"{"type":"replicate","key":"8","msg":4,"seq":9}"#),
         (6, r#"{"type":"state","logs":{"9":[[107,4]],"8":[[105,3],[106,4]]}}"#),
         (7, r#"{"type":"txn","ops":[["append",9,4],["append",8,3]]}"#),
         (7, r#"{"type":"txn","ops":[["append",9,3],["append",8,4]]}"#),

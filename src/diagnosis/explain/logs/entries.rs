@@ -3,8 +3,6 @@
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::Op;
 
-use crate::evidence::bodies::TracedItem;
-
 /// A log entry that an operation sent.
 pub(super) struct SentEntry {
     pub(super) key: Value,
@@ -59,11 +57,6 @@ pub(super) fn polled_entries(op: &Op) -> Vec<PolledEntry<'_>> {
         }
     }
     entries
-}
-
-/// Returns the values that an operation sends.
-pub(super) fn sent_items(op: &Op) -> Vec<TracedItem> {
-    sent_entries(op).map(|entry| TracedItem::keyed(&entry.key, &entry.message)).collect()
 }
 
 /// Returns the offset that an operation's send was assigned.
