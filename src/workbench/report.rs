@@ -52,6 +52,8 @@ pub struct Run<'a> {
     pub findings: &'a Findings,
     /// The messages of a plan's operations, by the index of the invocation.
     pub op_messages: &'a BTreeMap<u64, OpMessages>,
+    /// The paths at which messages between servers hold the clients' values, if they were looked for.
+    pub value_paths: Option<&'a [String]>,
     /// The command that the report of a failed test recommends.
     pub next_step: Option<&'a NextStep>,
 }

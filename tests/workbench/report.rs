@@ -8,6 +8,7 @@ mod journey;
 mod large;
 mod opening;
 mod page;
+mod paper;
 mod runs;
 mod search;
 mod stderr;

@@ -52,13 +52,17 @@ impl ReportLine {
 }
 
 impl Explanation {
-    /// Adds a step for each row of a story that the explanation does not cite.
+    /// Adds a step for each row of a story that the explanation does not cite, and sorts the steps.
     pub fn add_story(&mut self, story: &Story) {
-        // A stall's traffic is not in the order of time, and stays together at the end.
-        let traffic: Vec<_> = self.steps.extract_if(.., |step| step.shows_traffic()).collect();
         for row in story.rows.iter().filter(|row| !row.is_cited) {
             self.steps.push(ExplanationStep::remark(row.text.clone()).at(row.time_us).with_messages(row.message));
         }
+        self.sort_steps();
+    }
+
+    /// Sorts the steps by time. A stall's traffic is not in the order of time, and stays together at the end.
+    pub(crate) fn sort_steps(&mut self) {
+        let traffic: Vec<_> = self.steps.extract_if(.., |step| step.shows_traffic()).collect();
         super::sort_by_time(&mut self.steps);
         self.steps.extend(traffic);
     }

@@ -171,6 +171,8 @@ impl Findings {
                 && self.first() == Some(explanation)
             {
                 shown.add_story(story);
+            } else if !explanation.topic.is_cause() {
+                shown.sort_steps();
             }
             explanations.push(shown);
         }

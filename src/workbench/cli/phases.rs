@@ -19,8 +19,9 @@ use crate::report::stored_test;
 use crate::time_limit::time_limit;
 
 /// Creates the run folder, and warns immediately if that fails.
-pub(super) fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolder {
-    let store = RunFolder::create(output.store, config.workload.name());
+pub(super) fn create_store(output: &Output<'_>, options: &TestOptions) -> RunFolder {
+    let mut store = RunFolder::create(output.store, options.config.workload.name());
+    store.note_start(&options.config, options.report.challenge.as_deref());
     for why in store.write_errors() {
         warn(why);
     }

@@ -80,7 +80,7 @@ fn run_test(
         return Ok(TestRun { status: BROKEN, store: None, is_inexact: false });
     }
 
-    let mut store = phases::create_store(output, &options.config);
+    let mut store = phases::create_store(output, options);
     let outcome = match phases::run(options, &store, interrupts) {
         Ok(outcome) => outcome,
         Err(error) => {

@@ -119,7 +119,7 @@ let recording = null;
 /** Sets the resolution of a canvas to that of the screen; returns its context, in CSS pixels. */
 function prepare(canvas, height, width = canvas.clientWidth) {
   if (recording?.canvas === canvas) return recording.context.begin(width, height);
-  const ratio = window.devicePixelRatio || 1;
+  const ratio = Math.max(window.devicePixelRatio || 1, document.documentElement.matches(".printing") ? 2 : 0);
   canvas.width = Math.round(width * ratio);
   canvas.height = Math.round(height * ratio);
   canvas.style.height = `${height}px`;

@@ -36,6 +36,8 @@ const diagram = {
   rows: [],
   row: new Map(),
   selected: -1,
+  /** The message that was last reached by stepping through all messages. */
+  steppedTo: -1,
   /** What is in colour, or null: messages as a set, and the numbered steps. */
   journey: null,
   /** What the layer of lines shows. */
@@ -180,7 +182,9 @@ const diagram = {
     if (scale.isOrdered) labels.draw(context, marks);
     drawMarks(context, marks);
     context.restore();
-    find("shown").textContent = `${plural(shown, "message")} in ${span(Math.round(scale.time(this.to) - scale.time(this.from)))}`;
+    // The journey's messages of clients are drawn even if the others are not.
+    const ofClients = this.highlighted().filter((i) => !this.wanted(i) && scale.sent[i] <= this.to && scale.until[i] >= this.from);
+    find("shown").textContent = `${plural(shown + ofClients.length, "message")} in ${span(Math.round(scale.time(this.to) - scale.time(this.from)))}`;
     drawOverview();
     timeline.follow();
     return unfinished;
@@ -312,25 +316,35 @@ const diagram = {
   /** Selects a message, or none for -1. The promise is fulfilled when its body is shown. */
   select(i) {
     this.selected = i;
+    this.steppedTo = -1;
     this.draw();
     return describe(i);
+  },
+
+  /** Whether the user has selected a grey message, and has only stepped since then. */
+  hasLeftJourney() {
+    return this.selected >= 0 && (!this.journey?.messages.has(this.selected) || this.selected === this.steppedTo);
   },
 
   /** The messages to step through, in the order of sending: those that pass the filters, or without filters the journey's. */
   sequence() {
     const highlighted = this.highlighted();
     const hasFilter = this.types.size + this.lanes.size > 0;
-    const all = hasFilter || highlighted.length === 0 ? new Set([...this.chosen, ...highlighted]) : highlighted;
-    return [...all].sort((a, b) => a - b);
+    const takesAll = hasFilter || highlighted.length === 0 || this.hasLeftJourney();
+    return [...(takesAll ? new Set([...this.chosen, ...highlighted]) : highlighted)].sort((a, b) => a - b);
   },
 
   /** Selects the next or previous message, and scrolls to it. Without a selection, the next is the first in view. */
   async step(by) {
     const all = this.sequence();
+    const hasLeft = this.hasLeftJourney();
     const isAhead = this.selected < 0 ? (i) => scale.until[i] >= this.from : (i) => i > this.selected;
     const isBehind = (i) => i !== this.selected && !isAhead(i);
     const next = by > 0 ? all.find(isAhead) ?? all.at(-1) : all.findLast(isBehind) ?? all[0];
-    if (next !== undefined) await this.reveal(next);
+    if (next === undefined) return;
+    const shown = this.reveal(next);
+    if (hasLeft) this.steppedTo = next;
+    await shown;
   },
 
   /** Selects a message, and shows its time if it is not in view. */

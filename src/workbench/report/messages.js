@@ -49,7 +49,10 @@ function fateInWords(i, { took, fate } = { took: messages.took[i], fate: message
   if (name === "delivered") return `delivered at ${seconds(at)}, after ${span(took)}`;
   if (name === "refused") return `dropped: ${shortName(cutBetween(src, dest, at))}`;
   if (name === "lost") return "dropped by the network";
-  if (name === "discarded") return `dropped: ${dest} was down until ${seconds(at)}`;
+  if (name === "discarded") {
+    const crash = report.crashes.find(([node, time]) => node === dest && time <= at);
+    return `dropped: ${dest} ${crash ? `had crashed at ${seconds(crash[1])}` : `was down until ${seconds(at)}`}`;
+  }
   if (name === "ignored") return `ignored: ${src} is muted`;
   return "still in flight when the test ended";
 }

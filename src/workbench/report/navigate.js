@@ -113,10 +113,21 @@ function onKeys(canvas) {
   });
 }
 
+/** Closes a panel, and gives the diagram the focus if that was in the panel. */
+function closeKeepingFocus(close) {
+  const focused = document.activeElement;
+  close();
+  if (focused === document.body || focused.closest("[hidden]")) find("diagram").focus({ preventScroll: true });
+}
+
 function startNavigation() {
   const canvas = find("diagram");
-  onClick("close-journey", closeJourney);
-  onClick("close-message", () => diagram.select(-1));
+  onClick("close-journey", () => closeKeepingFocus(closeJourney));
+  onClick("close-message", () => closeKeepingFocus(() => diagram.select(-1)));
+  // A step's link or a button may have the focus. The search field has its own use for this key.
+  addEventListener("keydown", (event) => {
+    if (event.key === "Escape" && !event.defaultPrevented && event.target !== find("wanted")) closeKeepingFocus(KEYS.Escape);
+  });
   onClick("zoom-in", () => diagram.zoom(0.5));
   onClick("zoom-out", () => diagram.zoom(2));
   onClick("zoom-all", () => diagram.show(diagram.first, diagram.last));

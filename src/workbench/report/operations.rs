@@ -96,8 +96,8 @@ impl<'a> Operations<'a> {
     }
 
     /// Returns the operations to draw. If there are more than [`MAX_DRAWN`], the later ones are thinned out to one per
-    /// name, outcome and cell of a time-latency grid.
-    pub(super) fn drawn(&self) -> Vec<&Point<'a>> {
+    /// name, outcome and cell of a time-latency grid, and those with one of the `cited` indices.
+    pub(super) fn drawn(&self, cited: &HashSet<u64>) -> Vec<&Point<'a>> {
         if self.points.len() <= MAX_DRAWN {
             return self.points.iter().collect();
         }
@@ -108,11 +108,17 @@ impl<'a> Operations<'a> {
         for point in sampled {
             let cell = (point.name, point.outcome, self.column(point.start_us), row(point.took_us));
             let is_first_in_cell = occupied_cells.insert(cell);
-            if is_first_in_cell {
+            let is_cited = cited.contains(&point.begun) || point.ended.is_some_and(|index| cited.contains(&index));
+            if is_first_in_cell || is_cited {
                 drawn.push(point);
             }
         }
         drawn
+    }
+
+    /// Returns the time from which [`Self::drawn`] has only a sample, if there is one.
+    pub(super) fn sampled_from_us(&self) -> Option<i64> {
+        if self.points.len() > MAX_DRAWN { Some(self.points[ALWAYS_DRAWN].start_us) } else { None }
     }
 
     /// Returns the grid column for a time. The time axis is linear, and ends with the history.
@@ -231,7 +237,8 @@ mod tests {
     fn quantiles_and_rates_are_taken_in_windows_of_a_round_length() {
         let history = history(1000);
         let operations = Operations::of(&history);
-        assert_eq!((operations.points.len(), operations.drawn().len(), operations.end_us), (1000, 1000, 999_999));
+        assert_eq!((operations.points.len(), operations.end_us), (1000, 999_999));
+        assert_eq!((operations.drawn(&HashSet::new()).len(), operations.sampled_from_us()), (1000, None));
         let quantiles = operations.quantiles();
         assert_eq!((quantiles.window_us, quantiles.values.len()), (50_000, 20));
         assert_eq!(quantiles.values[1], Some([75, 97, 99, 99]));
@@ -243,8 +250,18 @@ mod tests {
     fn a_large_run_is_sampled_to_one_operation_per_grid_cell() {
         let history = history(MAX_DRAWN + 1);
         let operations = Operations::of(&history);
-        let drawn = operations.drawn().len();
+        let drawn = operations.drawn(&HashSet::new()).len();
         assert!(drawn > ALWAYS_DRAWN + 200 && drawn < ALWAYS_DRAWN + 1_000, "{drawn}");
+    }
+
+    #[test]
+    fn a_sample_has_every_operation_whose_invocation_or_completion_is_cited() {
+        let history = history(MAX_DRAWN + 1);
+        let operations = Operations::of(&history);
+        for parity in 0..2 {
+            let cited = history.ops().iter().map(|op| op.index).filter(|index| index % 2 == parity).collect();
+            assert_eq!(operations.drawn(&cited).len(), MAX_DRAWN + 1);
+        }
     }
 
     #[test]

@@ -61,6 +61,7 @@ function figures() {
     ["ok-count", stats?.["ok-count"], "operations succeeded"],
     ["fail-count", stats?.["fail-count"], "failed"],
     ["info-count", stats?.["info-count"], "indeterminate"],
+    ["open-count", stats && report.operations.open > 0 ? report.operations.open : null, "still open at the end"],
     ["ok-fraction", availability?.["ok-fraction"], "of all operations succeeded"],
     ["msgs-per-op", net?.servers?.["msgs-per-op"], "server messages per operation"],
     ["msg-count", net?.all?.["msg-count"], "messages in total"],

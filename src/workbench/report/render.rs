@@ -85,6 +85,7 @@ impl RunReport<'_> {
             remarks: &self.html_remarks(),
             findings,
             op_messages,
+            value_paths: self.value_paths.as_deref(),
             next_step: self.next_step.as_ref(),
         });
     }

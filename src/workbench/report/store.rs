@@ -342,6 +342,11 @@ impl RunFolder {
         }
     }
 
+    /// Stores the row of a test that is about to run, so that the index can name its program if it never finishes.
+    pub fn note_start(&mut self, config: &TestConfig, challenge: Option<&str>) {
+        self.write_json(index::ROW, &IndexRow::of_unfinished(config, challenge));
+    }
+
     /// Adds a test that did not start to the index of all runs. Write [`ERROR`] first, so that the row links to it.
     pub fn add_error_to_index(&mut self, config: &TestConfig, challenge: Option<&str>) {
         self.add_to_index(&IndexRow::of_error(config, challenge));

@@ -40,6 +40,10 @@ const timeline = {
     const lane = (row) => [TOP + (row + 0.5) * this.pitch, `client ${row}`, false];
     diagram.axis(context, height, [...Array(this.rows).keys()].map(lane));
     const shown = this.inView();
+    const { sampled_from_us: sampledFrom, total } = report.operations;
+    const isSample = sampledFrom !== null && scale.time(diagram.to) >= sampledFrom;
+    find("timeline-sample").textContent = isSample ?
+      `From ${seconds(sampledFrom)} on, this is only a sample, so a client may look idle although it was busy. The page has ${grouped(name.length)} of ${grouped(total)} operations.` : "";
     for (const i of shown) {
       const [x, y, width, tall] = this.bar(i);
       shade(context, OUTCOMES[outcome[i]], 0.75, x, y, width, tall);
@@ -61,7 +65,8 @@ const timeline = {
 function startTimeline() {
   const all = report.operations;
   const canvas = find("timeline");
-  canvas.setAttribute("aria-label", `${plural(all.total, "operation")} of ${plural(report.clients, "client")} over time: arrow keys pan, plus and minus zoom`);
+  const sample = all.sampled_from_us === null ? "" : `A sample of ${grouped(all.name.length)} of the `;
+  canvas.setAttribute("aria-label", `${sample}${plural(all.total, "operation")} of ${plural(report.clients, "client")} over time: arrow keys pan, plus and minus zoom`);
   outcomeLegend("timeline-legend");
   navigate(canvas, (event) => {
     const i = timeline.hit(event.offsetX, event.offsetY);

@@ -76,7 +76,9 @@ impl End {
             Self::Valid => with_verdict(0, "valid", json!(true)),
             Self::Invalid => with_verdict(1, "invalid", json!(false)),
             Self::Unknown | Self::Stopped => with_verdict(2, "unknown", json!("unknown")),
-            Self::Interrupted => Expected { status_of_check: 2, ..with_verdict(130, "none", json!("unknown")) },
+            Self::Interrupted => {
+                Expected { status_of_check: 2, index: "interrupted", ..with_verdict(130, "none", json!("unknown")) }
+            }
             Self::Crashed => Expected {
                 markdown: "no verdict",
                 index: "crashed",
@@ -227,7 +229,13 @@ fn every_output_agrees_on_an_interrupted_run() {
     // With one client, a second reply shows that the first operation has succeeded.
     poll_until("two replies", || (folder.read("log").matches("echo_ok").count() >= 2).then_some(()));
     kill_process(Pid::from_child(&child), Signal::INT).expect("gloomers is running");
-    Test { printed: Outcome::wait_for(child), folder }.assert_outputs_agree(End::Interrupted);
+    let test = Test { printed: Outcome::wait_for(child), folder };
+    test.assert_outputs_agree(End::Interrupted);
+
+    let operations = &test.page()["operations"];
+    let [total, open, completed] = [&operations["total"], &operations["open"], &test.results()["stats"]["count"]]
+        .map(|count| count.as_u64().expect("a count"));
+    assert_eq!(completed + open, total);
 }
 
 #[test]

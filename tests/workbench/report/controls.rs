@@ -90,3 +90,51 @@ fn the_body_of_a_clicked_message_is_in_sight_and_the_wheel_still_scrolls() {
     poll_until("the page to scroll", || (browser.evaluate("scrollY > before") == true).then_some(()));
     assert_no_errors(&mut browser);
 }
+
+#[test]
+fn after_a_grey_message_the_keys_step_through_all_messages() {
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(store) else { return };
+    // The second step starts on a message of the finding.
+    browser.evaluate(
+        "globalThis.start = diagram.chosen.findLastIndex((i, place) => !diagram.journey.messages.has(i) && \
+         diagram.journey.messages.has(diagram.chosen[place + 1]))",
+    );
+    browser.evaluate("diagram.reveal(diagram.chosen[start]).then(() => find('diagram').focus())");
+    for step in 1..=3 {
+        browser.key("n");
+        assert_holds(&mut browser, &format!("diagram.selected <= diagram.chosen[start + {step}]"));
+    }
+}
+
+#[test]
+fn a_message_can_be_closed_from_anywhere_without_losing_the_focus() {
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(store) else { return };
+    browser.click(&center_of("#journey ol a"));
+    assert_holds(&mut browser, "!find('message').hidden");
+    browser.key("Escape");
+    assert_holds(&mut browser, "find('message').hidden && document.activeElement.matches('#journey a')");
+
+    browser.click(&center_of("#journey ol a"));
+    browser.click(&center_of("#close-message"));
+    assert_holds(&mut browser, "find('message').hidden && document.activeElement === find('diagram')");
+}
+
+#[test]
+fn the_count_of_messages_in_view_includes_those_of_a_cited_operation() {
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(store) else { return };
+    // The last step is a final read, at a time when the nodes send each other nothing.
+    browser.evaluate("[...document.querySelectorAll('#journey ol a')].at(-1).click()");
+    settle(&mut browser);
+    assert!(!browser.text("#shown").starts_with("0 messages"), "{}", browser.text("#shown"));
+}
+
+#[test]
+fn the_steps_of_every_finding_are_in_the_order_of_time() {
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(store) else { return };
+    let times = "report.explanations.map(({ steps }) => steps.flatMap((step) => step.time_us ?? []))";
+    assert_holds(&mut browser, &format!("{times}.every((all) => all.every((us, i) => i === 0 || all[i - 1] <= us))"));
+}

@@ -6,6 +6,7 @@ use std::process::Child;
 use serde_json::json;
 use test_support::binary::can_trace_python;
 use test_support::executables;
+use test_support::patience::poll_until;
 use test_support::run::{Folder, Outcome};
 
 use crate::report::Store;
@@ -92,6 +93,22 @@ fn a_crash_and_a_failed_start_are_failures_in_the_index_at_once() {
 
     store.folder.run("challenges --only 1 --bin-dir .");
     assert_eq!(store.folder.read("store/index.html").matches("/echo</td><td>1</td>").count(), 1);
+}
+
+#[test]
+fn the_index_names_the_program_of_a_test_that_was_killed() {
+    let store = Store { folder: Folder::new() };
+    let mut command = store.folder.command();
+    command.args(["test", "-w", "unique-ids", "--time-limit", "600", "--init-timeout", "600", "--quiet"]);
+    let mut test = command.spawn().expect("gloomers runs");
+    let row = store.folder.path().join("store/current/index.json");
+    poll_until("the row of the test", || fs::read_to_string(&row).ok().filter(|text| text.contains('}')));
+    test.kill().expect("the test is running");
+    test.wait().expect("the test ends");
+
+    store.test(SHORT);
+    let index = store.folder.read("store/index.html");
+    assert!(index.contains(">not finished</a></td><td class=\"tested\">built-in unique-ids"), "{index}");
 }
 
 #[test]

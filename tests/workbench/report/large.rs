@@ -1,9 +1,12 @@
-//! Measures the size, load time and panning performance of reports. These figures depend on the machine, so only
-//! `.ci/thorough` checks them.
+//! Tests large reports. Their size, load time and panning performance depend on the machine, so only `.ci/thorough`
+//! checks those.
 
 use serde_json::json;
+use test_support::binary::can_trace_python;
+use test_support::executables;
+use test_support::run::Folder;
 
-use crate::report::page::{CHALLENGE_3D, assert_no_errors, center_of, open_report, settle};
+use crate::report::page::{CHALLENGE_3D, assert_holds, assert_no_errors, center_of, open_report, settle};
 use crate::report::{Store, print_uncaptured};
 
 /// Options for a run with more than [`MIN_MESSAGES`] messages.
@@ -81,5 +84,32 @@ fn a_hundred_thousand_messages_are_all_drawn_and_panning_is_incremental() {
     settle(&mut browser);
     let added = browser.evaluate("layer.drawn").as_u64().expect("a count") - before;
     assert!(added < 3 * shown, "panning should draw only new lines, but drew {added} with {shown} in view");
+    assert_no_errors(&mut browser);
+}
+
+#[test]
+fn a_sampled_page_says_so_and_has_every_operation_that_a_finding_cites() {
+    let options = "-w unique-ids --node-count 2 --concurrency 20 --time-limit 7 --rate 3000 --seed 1 --bin ./ids";
+    if !can_trace_python("the report of a large run") {
+        return;
+    }
+    let store = Store { folder: Folder::new() };
+    // Only the late IDs repeat, so the findings cite operations in the sampled part.
+    let source = "#!/usr/bin/env -S python3 -S\nimport json, sys\nfor count, line in enumerate(sys.stdin):\n    \
+        m = json.loads(line); b = m['body']\n    \
+        id = {'id': f'{m[\"dest\"] if count < 9000 else 0}-{count}'} if b['type'] == 'generate' else {}\n    \
+        body = {'type': b['type'] + '_ok', 'in_reply_to': b['msg_id'], **id}\n    \
+        print(json.dumps({'src': m['dest'], 'dest': m['src'], 'body': body}), flush=True)\n";
+    executables::write(&store.folder.path().join("ids"), source);
+    store.test(options);
+
+    let Some(mut browser) = open_report(&store) else { return };
+    let cited = "report.explanations.flatMap(({ steps }) => steps.flatMap((step) => step.op ?? []))";
+    assert_holds(&mut browser, &format!("{cited}.length > 20 && {cited}.every((op) => operationAt(op) >= 0)"));
+    for (view, is_sample) in [("0, 1e6", false), ("6e6, 7e6", true)] {
+        browser.evaluate(&format!("diagram.show({view})"));
+        settle(&mut browser);
+        assert_eq!(browser.text("#timeline-sample").contains("only a sample"), is_sample, "{view}");
+    }
     assert_no_errors(&mut browser);
 }

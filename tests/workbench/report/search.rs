@@ -27,15 +27,36 @@ fn run_edited_example(old: &str, new: &str) -> Option<Store> {
 }
 
 #[test]
-fn a_number_in_another_field_is_listed_with_that_field_and_not_as_the_value() {
-    // The nodes never pass on a value, but each message has a 1.
-    let Some(store) = run_edited_example(r#""value": body["message"]"#, r#""value": -5, "seq": 1"#) else { return };
+fn the_search_for_a_value_skips_the_fields_that_only_have_its_digits() {
+    let fields = r#""entries": [{"seq": 1, "value": body["message"]}, {"seq": -1, "value": body["message"]}]"#;
+    let sent = format!(r#""value": body["message"], "round": 1, "term": 77777, {fields}"#);
+    let Some(store) = run_edited_example(r#""value": body["message"]"#, &sent) else { return };
     let Some(mut browser) = open_report(&store) else { return };
     browser.evaluate("search('value', '1')");
     let steps = browser.text("#journey ol");
-    assert!(steps.contains(r#"news has 1 in "seq""#) && steps.contains(r#"broadcast has 1 in "message""#), "{steps}");
-    assert!(!steps.contains("value"), "{steps}");
+    assert!(steps.contains(r#"broadcast has 1 in "message""#) && !steps.contains("round"), "{steps}");
+    let news = "[...diagram.journey.messages].filter((i) => messages.types[messages.kind[i]] === 'news').length";
+    assert_eq!(browser.evaluate(news), 1);
+    assert!(browser.text("#found").contains("in a field that is not known to hold values"));
+
+    // No client has sent this number, so it is found anywhere.
+    browser.evaluate("search('value', '77777')");
+    assert!(browser.text("#journey ol").contains(r#"news has 77777 in "term""#));
     assert_no_errors(&mut browser);
+}
+
+#[test]
+fn a_message_to_a_crashed_node_is_not_called_delivered() {
+    let crash = r#"values.add(body["value"]); assert body["value"] < 3"#;
+    let Some(store) = run_edited_example(r#"values.add(body["value"])"#, crash) else { return };
+    let trace = store.folder.run("trace").stdout;
+    assert!(trace.contains(" was down"), "{trace}");
+
+    let Some(mut browser) = open_report(&store) else { return };
+    let after_crash = "(([node, time]) => [...messages.id.keys()].filter((i) => \
+        messages.names[messages.dest[i]] === node && messages.sent[i] > time))(report.crashes[0])";
+    let fates = format!("{after_crash}.map((i) => fateInWords(i))");
+    assert_holds(&mut browser, &format!("{fates}.length > 0 && {fates}.every((it) => it.includes('had crashed'))"));
 }
 
 #[test]

@@ -443,7 +443,7 @@ fn run_as_test(
     // Refer to the run by its folder, because the `latest` link will point to the next challenge's run.
     options.report.run_path = RunPath::Folder;
 
-    let store = phases::create_store(output, &options.config);
+    let store = phases::create_store(output, &options);
     match phases::run(&options, &store, interrupts) {
         Ok(outcome) => finish_test(challenge, &options, outcome, store, interrupts),
         Err(TestError::Halt(Halt::Interrupted)) => not_run(NotRun::Interrupted),

@@ -36,6 +36,9 @@ pub(super) const ROW: &str = "index.json";
 const CRASHED: &str = "crashed";
 const NOT_STARTED: &str = "did not start";
 const NOT_FINISHED: &str = "not finished";
+const INTERRUPTED: &str = "interrupted";
+/// The word for the verdict of an interrupted test, which says too little by itself.
+const NO_VERDICT: &str = "none";
 /// The text that releases up to 0.1.4 stored for a crash.
 const EARLIER_CRASHED: &str = "no verdict";
 
@@ -71,8 +74,13 @@ impl IndexRow {
 
     /// Returns the row of a test that did not start.
     pub(super) fn of_error(config: &TestConfig, challenge: Option<&str>) -> Self {
+        Self { verdict: NOT_STARTED.to_owned(), ..Self::of_unfinished(config, challenge) }
+    }
+
+    /// Returns the row of a test that is running, which remains if `gloomers` is killed.
+    pub(super) fn of_unfinished(config: &TestConfig, challenge: Option<&str>) -> Self {
         Self {
-            verdict: NOT_STARTED.to_owned(),
+            verdict: NOT_FINISHED.to_owned(),
             tested: Some(describe_tested(config)),
             challenge: challenge.map(str::to_owned),
             seed: config.seed,
@@ -170,6 +178,7 @@ fn write_row(page: &mut String, root: &Path, IndexEntry { workload, name, .. }: 
     let report = ["report.html", ERROR].into_iter().find(|file| folder.join(file).exists()).unwrap_or_default();
 
     let verdict = match &row {
+        Some(row) if row.verdict == NO_VERDICT => INTERRUPTED,
         Some(row) => row.verdict.as_str(),
         // Releases up to 0.1.4 stored no row for a failed start.
         None if report == ERROR => NOT_STARTED,
@@ -289,7 +298,8 @@ body{margin:0 auto;padding:1rem;max-width:90rem;background:var(--paper);color:va
 font:14px/1.5 system-ui,sans-serif}.wide{overflow-x:auto}a{color:var(--link)}table{border-collapse:collapse;width:100%}\
 th,td{text-align:left;padding:.3rem .6rem .3rem 0;border-bottom:1px solid var(--line);\
 font-variant-numeric:tabular-nums}th{color:var(--soft);font-weight:400}.figure{text-align:right}\
-td{white-space:nowrap}td:first-child a{color:inherit}.tested{white-space:normal;overflow-wrap:anywhere;min-width:9rem}\
+td{white-space:nowrap}td:first-child a{color:inherit}\
+.tested{white-space:normal;overflow-wrap:break-word;max-width:28rem}\
 .valid{color:var(--good)}.invalid{color:var(--bad)}
 .unknown,.stalled,.flooded,.inconclusive{color:var(--doubt)}</style></head><body><h1>Runs</h1>
 ";
