@@ -4,7 +4,7 @@
 //! a JSON path such as `gossip.values[]` counts as a *value path* only if [the run confirms it](inference).
 //!
 //! A value that belongs to a key, such as an entry in a log, has its key among its siblings or ancestors in the JSON.
-//! The run must confirm the place of that key too. A string that contains a JSON object or array is parsed and searched.
+//! The run must confirm the place of that key too. A string that contains JSON is parsed and searched.
 //!
 //! For messages defined by the workload or a service, the [`Roles`] specify what each field holds. For example, an
 //! offset is neither a value nor a key.
@@ -108,11 +108,7 @@ impl ValuePaths {
         for field in sorted.confirmed {
             paths.entry(field.path).or_default().insert(field.key_path);
         }
-        for kind in records.iter().filter_map(|record| record.header.kind.as_deref()).collect::<BTreeSet<_>>() {
-            if sorted.doubtful.iter().any(|field| is_of_type(&field.path, kind)) {
-                opaque_types.insert(kind.to_owned());
-            }
-        }
+        opaque_types.extend(sorted.doubtful.into_iter().filter_map(|field| field.message_type));
         let has_other_ways = paths.is_empty() || !sorted.explains_reads;
         Self { roles, paths, opaque_types: if has_other_ways { None } else { Some(opaque_types) } }
     }
@@ -130,7 +126,7 @@ impl ValuePaths {
 
     /// Returns whether messages of this type hold values.
     pub(crate) fn has_message_type(&self, kind: &str) -> bool {
-        self.paths().any(|path| is_of_type(path, kind))
+        self.paths().any(|path| path.strip_prefix(kind).is_some_and(|rest| rest.starts_with('.')))
     }
 
     /// Returns whether a field of a message is a list that holds values, at any depth.
@@ -169,10 +165,6 @@ impl ValuePaths {
         }
         carriers
     }
-}
-
-fn is_of_type(path: &str, kind: &str) -> bool {
-    path.strip_prefix(kind).is_some_and(|rest| rest.starts_with('.'))
 }
 
 /// The items to search for, indexed by their values.

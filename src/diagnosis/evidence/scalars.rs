@@ -18,7 +18,7 @@ pub(super) enum Keying {
 }
 
 /// A number, string or member name that may be the key of a value.
-pub(super) struct Key {
+pub(super) struct KeyCandidate {
     pub(super) path: String,
     /// The key as text, without quotes.
     pub(super) text: String,
@@ -32,14 +32,14 @@ pub(super) struct Scalar<'w> {
     pub(super) role: Option<Role>,
     keying: Keying,
     /// The candidate keys among the scalar's siblings and ancestors.
-    keys_in_scope: &'w [Key],
+    keys_in_scope: &'w [KeyCandidate],
     /// The scalar's own index in `keys_in_scope`, because a scalar cannot be its own key.
     key_index: Option<usize>,
 }
 
 impl Scalar<'_> {
     /// Returns the keys that the scalar may belong to. If values have no keys, that is a single `None`.
-    pub(super) fn keys(&self) -> impl Iterator<Item = Option<&Key>> {
+    pub(super) fn keys(&self) -> impl Iterator<Item = Option<&KeyCandidate>> {
         let no_key = if self.keying == Keying::Unkeyed { Some(None) } else { None };
         let others = self.keys_in_scope.iter().enumerate().filter(|(index, _)| Some(*index) != self.key_index);
         others.map(|(_, key)| Some(key)).chain(no_key)
@@ -124,7 +124,7 @@ impl<'j> BodyValue<'j> {
 struct Walk<'v> {
     keying: Keying,
     /// A stack of the candidate keys among the siblings and ancestors of the current value.
-    keys_in_scope: Vec<Key>,
+    keys_in_scope: Vec<KeyCandidate>,
     visit: &'v mut dyn FnMut(&Scalar<'_>),
 }
 
@@ -134,7 +134,7 @@ impl Walk<'_> {
     fn visit_field(&mut self, path: &str, name: &str, value: BodyValue<'_>, long_list: Option<&Ints>) {
         let outer_key_count = self.keys_in_scope.len();
         if self.keying == Keying::Keyed {
-            self.keys_in_scope.push(Key { path: "{}".to_owned(), text: name.to_owned() });
+            self.keys_in_scope.push(KeyCandidate { path: "{}".to_owned(), text: name.to_owned() });
         }
         match long_list {
             Some(long_list) => self.visit_long_list(path, long_list, value.role),
@@ -153,7 +153,7 @@ impl Walk<'_> {
             Json::Number(number) => number.to_string(),
             Json::Null | Json::Bool(_) | Json::Array(_) | Json::Object(_) => return None,
         };
-        self.keys_in_scope.push(Key { path: path.to_string(), text });
+        self.keys_in_scope.push(KeyCandidate { path: path.to_string(), text });
         Some(self.keys_in_scope.len() - 1)
     }
 

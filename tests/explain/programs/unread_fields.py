@@ -35,6 +35,8 @@ def unread_fields(dest, count):
         "count": count,
         "seconds": time.time(),
         "tick": int(time.monotonic() / TICK_S) % 1000,
+        "clock": time.strftime("%H:%M:%S"),
+        "id": f"{node.id}-{sequence}",
         "hops": sequence % 3,
         "zero": 0,
         "versions": {name: received_from[name] for name in nodes},
@@ -77,7 +79,7 @@ def tick():
         if time.monotonic() < STATUS_ENDS:
             send(peer, "status")
         # This design tries once more, with a message of another type.
-        if DESIGN == "gives-up":
+        if DESIGN in ("gives-up", "drops-retries"):
             pending = unacknowledged.get(peer, [])
             overdue = time.monotonic() - 2 * TICK_S
             for _, item in [it for it in pending if it[0] < overdue]:
@@ -122,11 +124,11 @@ def handle(message, body):
             for item in body["items"] if DESIGN != "drops" else []:
                 store(item, src)
             send(src, "ack", len(body["items"]))
-        case "again":
+        case "again" if DESIGN != "drops-retries":
             store(body["item"], src)
         case "ack":
             unacknowledged[src] = []
-        case "status":
+        case "again" | "status":
             pass
         case kind:
             node.reply(message, {"type": f"{kind}_ok", **serve(body)})

@@ -26,6 +26,8 @@ fn cases() -> Vec<Case> {
         case("hurries", "broadcast", "", each_value_twice),
         case("hurries", "g-set", "--loss 0.2", json!({"type": "no-retry"})),
         case("gives-up", "g-set", PARTITIONS, json!({"type": "gave-up"})),
+        case("drops-retries", "g-set", "--loss 0.3", json!({"claim": "had"})),
+        case("gives-up", "broadcast", "--latency 200", json!({"type": "messages-per-operation"})),
         case("drops", "broadcast", "", json!({"type": "never-returned"})),
         case("counts", "g-counter", PARTITIONS, json!({"claim": "sent"})),
         case("counts", "pn-counter", "--loss 0.2", json!({"claim": "sent"})),

@@ -8,8 +8,9 @@
 //! - A node showed a value to a client after this field had brought it there, and no better field explains that.
 //! - It mostly names values that its sender has just got, and that no other field takes to the receiver. This finds the
 //!   field even if its receiver drops the values.
-//! - It is a set of most of those values, as in a node that sends its whole state.
+//! - It is a set that its sender keeps up to date and sends again and again, and is not an acknowledgment.
 //! - It often names a value whose predecessor the sender lacks. A counter would hit the missing one just as often.
+//! - It only repeats what another field has sent on the same link, as retries do, and skips the values in between.
 //!
 //! The fields are judged one by one, best first, so that a field gets no credit for the work of another.
 
@@ -18,7 +19,7 @@ use std::cmp::Reverse;
 use foldhash::fast::FixedState;
 use gossip_gloomers_simulator::services::Services;
 
-use super::survey::{ClientValues, Field, FirstMoments, ItemId, Mention};
+use super::survey::{ClientValues, Field, FirstMoments, HostId, ItemId, Mention};
 use crate::evidence::scalars::Keying;
 
 type HashSet<T> = std::collections::HashSet<T, FixedState>;
@@ -29,8 +30,9 @@ const TOLERANCE: usize = 100;
 /// The number of values with a missing predecessor that confirm a field. Each one halves a counter's chance.
 const MIN_GAPS: usize = 8;
 
-/// A field that is not confirmed may still hold retries, unless one of its mentions in this many is old news.
-const OLD_NEWS_RATIO: usize = 4;
+/// The same for a field that only repeats, and a predecessor that was not sent on the link. Far more values are
+/// missing from a link than from a node, so a counter has fewer chances to come that far.
+const MIN_SKIPS: usize = 3;
 
 /// Keeps the `fields` in which every sender could have had each value, from a client or through one of those fields.
 /// Returns when each host could first have had each item.
@@ -79,6 +81,7 @@ pub(super) fn confirm(
         shown,
         received: values.given.clone(),
         sent_to: FirstMoments::default(),
+        sent_on: HashSet::default(),
     };
     fields.sort_by_cached_key(|field| {
         let signs = knowledge.signs_of(field);
@@ -90,19 +93,10 @@ pub(super) fn confirm(
     let mut doubtful = Vec::new();
     for field in fields {
         let signs = knowledge.signs_of(&field);
-        let mentions = field.mentions.len();
-        // Once the values have one way to travel, another needs better evidence.
-        let (is_needed, has_gaps) = if confirmed.is_empty() {
-            (signs.shown > 0, signs.gaps >= MIN_GAPS)
-        } else {
-            (signs.shown_as_first > 0, signs.gaps >= MIN_GAPS && signs.ignored == 0)
-        };
-        let is_prompt = 2 * signs.prompt_news >= mentions;
-        let is_state = knowledge.is_whole_set(&field) && 2 * signs.prompt >= mentions;
-        if field.is_defined || is_needed || is_prompt || is_state || has_gaps {
+        if signs.confirm(&field, values.keying, &confirmed) {
             knowledge.add(&field);
             confirmed.push(field);
-        } else if signs.old_news * OLD_NEWS_RATIO < mentions {
+        } else if signs.leave_doubt() {
             doubtful.push(field);
         }
     }
@@ -112,6 +106,7 @@ pub(super) fn confirm(
 /// The numbers of a field's mentions that speak for or against it.
 #[derive(Default)]
 struct Signs {
+    total: usize,
     /// The receiver showed the value after the mention had arrived, and no confirmed field explains that.
     shown: usize,
     /// The mention counts as `shown`, and no other field can have brought the value earlier.
@@ -128,6 +123,39 @@ struct Signs {
     ignored: usize,
     /// The receiver already had the value, or got it in another field of the same message.
     old_news: usize,
+    /// The sender got the value before the receiver, and no confirmed field of the same message brings it as news.
+    outward: usize,
+    /// A confirmed field sends the value on the same link, and has already sent it to the receiver.
+    resent: usize,
+    /// No confirmed field sends the value's predecessor on the same link. Each value counts once.
+    skips: usize,
+}
+
+impl Signs {
+    /// Returns whether the signs confirm a field, after the better fields that are already `confirmed`.
+    fn confirm(&self, field: &Field, keying: Keying, confirmed: &[Field]) -> bool {
+        let is_needed = if confirmed.is_empty() { self.shown > 0 } else { self.shown_as_first > 0 };
+        if field.is_defined || is_needed || 2 * self.prompt_news >= self.total {
+            return true;
+        }
+
+        // The offsets of a log often equal its values, and go round for other reasons. So a further field counts only
+        // if its receivers keep the values.
+        if keying == Keying::Keyed && !confirmed.is_empty() && self.ignored > 0 {
+            return false;
+        }
+        let is_set = keying == Keying::Unkeyed && field.longest > 1 && !field.repeats;
+        let is_resent = field.scalars >= 2 * self.total;
+        let is_state = is_set && is_resent && 2 * self.prompt >= self.total && 4 * self.outward >= self.total;
+        let is_retry = self.resent == self.total && self.skips >= MIN_SKIPS;
+        is_state || is_retry || self.gaps >= MIN_GAPS
+    }
+
+    /// Returns whether a field that is not confirmed may hold retries, because its receivers so often lack the value.
+    fn leave_doubt(&self) -> bool {
+        let news = self.total - self.old_news;
+        if self.resent == self.total { 4 * news >= self.total } else { 4 * news > 3 * self.total }
+    }
 }
 
 /// What is known about the hosts and the items, given the fields that are confirmed so far.
@@ -141,32 +169,28 @@ struct Knowledge<'k> {
     received: FirstMoments,
     /// When a confirmed field first named an item to a host, whether or not that message arrived.
     sent_to: FirstMoments,
+    /// The sender, the receiver and the item of each mention in the confirmed fields.
+    sent_on: HashSet<(HostId, HostId, ItemId)>,
 }
 
 impl Knowledge<'_> {
     fn add(&mut self, confirmed: &Field) {
         confirmed.add_arrivals_to(&mut self.received);
-        for mention in &confirmed.mentions {
-            self.sent_to.add(mention.dest, mention.item, mention.sent);
+        for &Mention { item, src, dest, sent, .. } in &confirmed.mentions {
+            self.sent_to.add(dest, item, sent);
+            self.sent_on.insert((src, dest, item));
         }
-    }
-
-    /// Returns whether one message of the field lists at least half of all values that it ever names. With keys, that
-    /// may be a list of the last offset of each log, which often equals its last value.
-    fn is_whole_set(&self, field: &Field) -> bool {
-        let items: HashSet<ItemId> = field.mentions.iter().map(|mention| mention.item).collect();
-        let is_set = self.values.keying == Keying::Unkeyed && field.longest > 1 && !field.repeats;
-        is_set && 2 * field.longest >= items.len()
     }
 
     fn signs_of(&self, field: &Field) -> Signs {
         // Without keys, a list that repeats a number is likely to hold deltas or a version vector.
         let may_be_news = !field.repeats || self.values.keying == Keying::Keyed;
 
-        let mut signs = Signs::default();
+        let mut signs = Signs { total: field.mentions.len(), ..Signs::default() };
         let mut shown = FirstMoments::default();
         let mut prompt_news = FirstMoments::default();
         let mut after_gap = HashSet::default();
+        let mut after_skip = HashSet::default();
         for mention @ &Mention { item, src, dest, sent, arrival, .. } in &field.mentions {
             let first_sent = self.sent_to.get(dest, item);
             if self.is_first_opportunity(mention) {
@@ -190,8 +214,17 @@ impl Knowledge<'_> {
             if self.received.is_before(dest, item, sent) || first_sent == Some(sent) {
                 signs.old_news += 1;
             }
+            if first_sent != Some(sent) && self.is_sender_first(mention) {
+                signs.outward += 1;
+            }
+            if first_sent.is_some_and(|first| first < sent) && self.sent_on.contains(&(src, dest, item)) {
+                signs.resent += 1;
+                if self.predecessors[item].is_some_and(|lower| !self.sent_on.contains(&(src, dest, lower))) {
+                    after_skip.insert(item);
+                }
+            }
         }
-        Signs { score: shown.count() + prompt_news.count(), gaps: after_gap.len(), ..signs }
+        Signs { score: shown.count() + prompt_news.count(), gaps: after_gap.len(), skips: after_skip.len(), ..signs }
     }
 
     /// Returns whether the sender had sent the receiver no message of this type since it got the value.
@@ -200,11 +233,16 @@ impl Knowledge<'_> {
         mention.previous_message.is_none_or(|previous| previous < receipt.time)
     }
 
+    /// Returns whether the sender had the value before the receiver, unlike in an acknowledgment.
+    fn is_sender_first(&self, &Mention { item, src, dest, .. }: &Mention) -> bool {
+        self.possible.get(dest, item).is_none_or(|at_receiver| self.possible.is_before(src, item, at_receiver))
+    }
+
     /// Returns whether the receiver lacked the value until the instant of the mention. Within that instant, an index
-    /// may come just before the value, but an acknowledgment goes to a node that had the value before the sender.
-    fn is_ahead_of_receiver(&self, &Mention { item, src, dest, sent, .. }: &Mention) -> bool {
-        let Some(at_receiver) = self.possible.get(dest, item) else { return true };
-        at_receiver.time >= sent.time && self.possible.is_before(src, item, at_receiver)
+    /// may come just before the value.
+    fn is_ahead_of_receiver(&self, mention: &Mention) -> bool {
+        let at_receiver = self.possible.get(mention.dest, mention.item);
+        at_receiver.is_none_or(|it| it.time >= mention.sent.time) && self.is_sender_first(mention)
     }
 
     fn explains_read(&self, &Mention { item, dest, arrival, .. }: &Mention) -> bool {

@@ -10,11 +10,14 @@ use gossip_gloomers_simulator::workload::roles::{Role, Roles};
 
 use super::TracedItem;
 use crate::evidence::messages::is_service;
-use crate::evidence::scalars::{Key, Keying, Scalar, visit_scalars};
+use crate::evidence::scalars::{KeyCandidate, Keying, Scalar, visit_scalars};
 
 /// The number of replies with a long list that are searched, besides the last one of each node. Every read of a set
 /// repeats the earlier ones, so searching all would take quadratic time.
 const MAX_LONG_REPLIES: usize = 32;
+
+/// With this many values, a text that holds them would vary in its length.
+const MIN_VALUES_TO_JUDGE_TEXT: usize = 8;
 
 /// The key, and the key's path, of a value that has none. Comparing empty strings is slow with AVX-512.
 const NO_KEY: &str = "none";
@@ -28,12 +31,12 @@ pub(super) type HostId = usize;
 
 /// A point in a run. Within one instant, the IDs of the messages give the order, and a client comes before all of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Moment {
+pub(super) struct RunMoment {
     pub(super) time: Time,
     message: Option<u64>,
 }
 
-impl Moment {
+impl RunMoment {
     fn of_sending(record: &MessageRecord) -> Self {
         Self { time: record.sent, message: Some(record.id) }
     }
@@ -47,11 +50,11 @@ impl Moment {
 #[derive(Debug, Clone, Default)]
 pub(super) struct FirstMoments {
     /// A row for each host, which ends with its last item. Most hosts get most items.
-    rows: Vec<Vec<Option<Moment>>>,
+    rows: Vec<Vec<Option<RunMoment>>>,
 }
 
 impl FirstMoments {
-    pub(super) fn add(&mut self, host: HostId, item: ItemId, moment: Moment) {
+    pub(super) fn add(&mut self, host: HostId, item: ItemId, moment: RunMoment) {
         if self.rows.len() <= host {
             self.rows.resize(host + 1, Vec::new());
         }
@@ -62,11 +65,11 @@ impl FirstMoments {
         row[item] = Some(row[item].map_or(moment, |first| first.min(moment)));
     }
 
-    pub(super) fn get(&self, host: HostId, item: ItemId) -> Option<Moment> {
+    pub(super) fn get(&self, host: HostId, item: ItemId) -> Option<RunMoment> {
         *self.rows.get(host)?.get(item)?
     }
 
-    pub(super) fn is_before(&self, host: HostId, item: ItemId, moment: Moment) -> bool {
+    pub(super) fn is_before(&self, host: HostId, item: ItemId, moment: RunMoment) -> bool {
         self.get(host, item).is_some_and(|first| first < moment)
     }
 
@@ -116,7 +119,7 @@ impl ClientValues {
         if id == self.items.len() {
             self.items.push(item);
         }
-        self.given.add(self.host(node), id, Moment { time: sent, message: None });
+        self.given.add(self.host(node), id, RunMoment { time: sent, message: None });
     }
 
     /// Records every value in requests that come from a scenario rather than the workload.
@@ -136,7 +139,7 @@ impl ClientValues {
     pub(crate) fn add_receivers<'a>(&mut self, roles: &Roles, requests: impl Iterator<Item = &'a MessageRecord>) {
         for request in requests.filter(|request| request.header.has_payload) {
             for item in self.items_in(roles, request) {
-                self.given.add(self.host(&request.dest), item, Moment { time: request.sent, message: None });
+                self.given.add(self.host(&request.dest), item, RunMoment { time: request.sent, message: None });
             }
         }
     }
@@ -146,7 +149,7 @@ impl ClientValues {
         self.hosts.get(name).copied().unwrap_or(self.hosts.len())
     }
 
-    fn item(&self, key: Option<&Key>, value: &str) -> Option<ItemId> {
+    fn item(&self, key: Option<&KeyCandidate>, value: &str) -> Option<ItemId> {
         self.ids.get(key.map_or(NO_KEY, |key| &key.text))?.get(value).copied()
     }
 
@@ -185,7 +188,7 @@ impl ClientValues {
                 }
             }
             for item in self.items_in(roles, reply) {
-                shown.add(node, item, Moment::of_sending(reply));
+                shown.add(node, item, RunMoment::of_sending(reply));
             }
         }
         shown
@@ -205,9 +208,9 @@ pub(super) struct Mention {
     pub(super) src: HostId,
     pub(super) dest: HostId,
     /// When the first of the messages was sent.
-    pub(super) sent: Moment,
+    pub(super) sent: RunMoment,
     /// When the first of them arrived.
-    pub(super) arrival: Option<Moment>,
+    pub(super) arrival: Option<RunMoment>,
     /// The last instant before `sent` at which the sender had sent a message of this type to the same receiver.
     pub(super) previous_message: Option<Time>,
     /// The ID of the last of the messages.
@@ -215,7 +218,7 @@ pub(super) struct Mention {
 }
 
 /// The messages of one type from one server to another.
-struct Link {
+struct MessageStream {
     src: HostId,
     dest: HostId,
     /// The instant of the latest message, and the last earlier instant that had one.
@@ -226,6 +229,7 @@ struct Link {
 /// The scalars at one path. If values have keys, each place that may hold their key makes a field of its own.
 #[derive(Debug, Default)]
 pub(super) struct Field {
+    pub(super) message_type: Option<String>,
     pub(super) path: String,
     pub(super) key_path: String,
     /// Whether the workload's protocol defines the path as holding values.
@@ -237,6 +241,8 @@ pub(super) struct Field {
     pub(super) longest: usize,
     /// Whether any message has the same item twice here.
     pub(super) repeats: bool,
+    /// The shortest and the longest free text, if there is any.
+    text_lengths: Option<(usize, usize)>,
     pub(super) mentions: Vec<Mention>,
     /// The position in `mentions` for each sender, receiver and item.
     positions: HashMap<(HostId, HostId, ItemId), usize>,
@@ -246,13 +252,29 @@ pub(super) struct Field {
 }
 
 impl Field {
-    fn new(scalar: &Scalar<'_>, key_path: &str) -> Self {
-        let is_defined = scalar.role == Some(Role::Values);
-        Self { path: scalar.path.to_owned(), key_path: key_path.to_owned(), is_defined, ..Self::default() }
+    fn new(record: &MessageRecord, scalar: &Scalar<'_>, key_path: &str) -> Self {
+        Self {
+            message_type: record.kind(),
+            path: scalar.path.to_owned(),
+            key_path: key_path.to_owned(),
+            is_defined: scalar.role == Some(Role::Values),
+            ..Self::default()
+        }
+    }
+
+    fn add_text(&mut self, length: usize) {
+        let (shortest, longest) = self.text_lengths.unwrap_or((length, length));
+        self.text_lengths = Some((shortest.min(length), longest.max(length)));
+    }
+
+    /// Returns whether the field has text that may hold values. An ID or a timestamp keeps about the same length.
+    fn may_encode(&self, values: &ClientValues) -> bool {
+        let Some((shortest, longest)) = self.text_lengths else { return false };
+        values.items.len() < MIN_VALUES_TO_JUDGE_TEXT || longest >= 2 * shortest
     }
 
     /// Adds a scalar of a message. `item` is the client's value that it spells, if there is one.
-    fn add(&mut self, record: &MessageRecord, link: &Link, item: Option<ItemId>) {
+    fn add(&mut self, record: &MessageRecord, stream: &MessageStream, item: Option<ItemId>) {
         self.scalars += 1;
         if self.last_message != Some(record.id) {
             self.last_message = Some(record.id);
@@ -262,14 +284,14 @@ impl Field {
         self.longest = self.longest.max(self.last_length);
 
         match item {
-            Some(item) => self.add_mention(record, link, item),
+            Some(item) => self.add_mention(record, stream, item),
             None => self.unknown += 1,
         }
     }
 
-    fn add_mention(&mut self, record: &MessageRecord, link: &Link, item: ItemId) {
-        let arrival = Moment::of_arrival(record);
-        if let Some(&position) = self.positions.get(&(link.src, link.dest, item)) {
+    fn add_mention(&mut self, record: &MessageRecord, stream: &MessageStream, item: ItemId) {
+        let arrival = RunMoment::of_arrival(record);
+        if let Some(&position) = self.positions.get(&(stream.src, stream.dest, item)) {
             let mention = &mut self.mentions[position];
             self.repeats |= mention.last_message == record.id;
             mention.last_message = record.id;
@@ -277,14 +299,14 @@ impl Field {
             return;
         }
 
-        self.positions.insert((link.src, link.dest, item), self.mentions.len());
+        self.positions.insert((stream.src, stream.dest, item), self.mentions.len());
         self.mentions.push(Mention {
             item,
-            src: link.src,
-            dest: link.dest,
-            sent: Moment::of_sending(record),
+            src: stream.src,
+            dest: stream.dest,
+            sent: RunMoment::of_sending(record),
             arrival,
-            previous_message: link.previous,
+            previous_message: stream.previous,
             last_message: record.id,
         });
     }
@@ -302,44 +324,49 @@ impl Field {
 /// The fields of all messages between servers.
 pub(super) struct Survey {
     pub(super) fields: Vec<Field>,
-    /// The types of message that may hold a value in any form, because they have free text or come from a service.
+    /// The types of message that may hold a value in any form, because of their text or as a service's reply.
     pub(super) opaque_types: BTreeSet<String>,
 }
 
 impl Survey {
     /// Reads the `records` between the servers, which must be in send order.
     pub(super) fn of(roles: &Roles, records: &[&MessageRecord], values: &ClientValues) -> Self {
-        let mut fields = Vec::new();
+        let mut fields: Vec<Field> = Vec::new();
         let mut positions: HashMap<String, HashMap<String, usize>> = HashMap::default();
-        let mut links = HashMap::default();
+        let mut streams = HashMap::default();
         let mut opaque_types = BTreeSet::new();
         for &record in records {
             let [src, dest] = [&record.src, &record.dest].map(|name| values.host(name));
-            let new_link = Link { src, dest, latest: record.sent, previous: None };
-            let link = links.entry((src, dest, &record.header.kind)).or_insert(new_link);
-            if link.latest != record.sent {
-                link.previous = Some(link.latest);
-                link.latest = record.sent;
+            let new_stream = MessageStream { src, dest, latest: record.sent, previous: None };
+            let stream = streams.entry((src, dest, &record.header.kind)).or_insert(new_stream);
+            if stream.latest != record.sent {
+                stream.previous = Some(stream.latest);
+                stream.latest = record.sent;
             }
 
-            let mut is_opaque = is_service(&record.src);
             visit_scalars(roles, values.keying, record, &mut |scalar| {
-                is_opaque |= values.is_free_text(scalar);
+                let is_free_text = values.is_free_text(scalar);
                 for key in scalar.keys() {
                     let key_path = key.map_or(NO_KEY, |key| &key.path);
                     let known = positions.get(scalar.path).and_then(|by_key_path| by_key_path.get(key_path));
                     let position = known.copied().unwrap_or(fields.len());
                     if position == fields.len() {
                         positions.entry(scalar.path.to_owned()).or_default().insert(key_path.to_owned(), position);
-                        fields.push(Field::new(scalar, key_path));
+                        fields.push(Field::new(record, scalar, key_path));
                     }
-                    fields[position].add(record, link, values.item(key, scalar.text));
+                    fields[position].add(record, stream, values.item(key, scalar.text));
+                    if is_free_text {
+                        fields[position].add_text(scalar.text.len());
+                    }
                 }
             });
-            if is_opaque {
+            if is_service(&record.src) {
                 opaque_types.extend(record.kind());
             }
         }
+
+        let encoding = fields.iter().filter(|field| field.may_encode(values));
+        opaque_types.extend(encoding.filter_map(|field| field.message_type.clone()));
         Self { fields, opaque_types }
     }
 }

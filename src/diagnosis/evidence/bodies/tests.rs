@@ -150,6 +150,43 @@ fn a_backlog_that_skips_the_values_of_other_nodes_is_confirmed_although_its_rece
 }
 
 #[test]
+fn retries_and_recent_values_are_confirmed_although_they_are_old_news() {
+    let mut run = Run::new();
+    for value in 0..12 {
+        let [src, dest] = if value % 2 == 0 { ["n0", "n1"] } else { ["n1", "n0"] };
+        run.give(src, value);
+        run.send(src, dest, &json!({"type": "news", "value": value}));
+        run.send(
+            dest,
+            src,
+            &json!({"type": "ack", "indexes": if value < 2 { vec![] } else { vec![value - 2, value] }}),
+        );
+        run.send("n0", "n1", &json!({"type": "sync", "recent": (value.saturating_sub(2)..=value).collect::<Vec<_>>()}));
+    }
+    for value in [4, 2, 8] {
+        run.send("n0", "n1", &json!({"type": "retry", "value": value}));
+    }
+    assert_eq!(run.paths(), ["news.value", "retry.value", "sync.recent[]"]);
+}
+
+#[test]
+fn text_may_hide_a_value_if_its_length_varies_or_there_are_few_values() {
+    for (count, last_text, may_hide) in
+        [(8, "03:24:12", false), (8, "03:24:11,03:24:12,03", true), (7, "03:24:12", true)]
+    {
+        let mut run = Run::new();
+        for value in 0..count {
+            run.give("n0", value);
+            run.send("n0", "n1", &json!({"type": "news", "value": value}));
+        }
+        for text in ["03:24:11", last_text] {
+            run.send("n1", "n0", &json!({"type": "ack", "text": text}));
+        }
+        assert_eq!(run.infer().may_hide_value(Some(&"ack".to_owned()), &[]), may_hide, "{count} {last_text}");
+    }
+}
+
+#[test]
 fn any_message_may_hide_a_value_if_one_has_arrived_unseen() {
     let mut run = Run::new();
     (0..3).for_each(|value| run.give("n0", value));
