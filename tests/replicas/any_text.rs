@@ -9,7 +9,7 @@ use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::requests;
 use gossip_gloomers::wire::Raw;
 use serde_json::json;
-use test_support::host::{Host, init, line};
+use test_support::cluster::NodeCluster;
 
 requests! {
     /// Requests to the node.
@@ -52,29 +52,14 @@ impl Application for Texts {
 fn an_operation_that_is_not_json_becomes_a_string_at_every_node() {
     let texts = ["7", "", "hello", "[1,", "a\nb", "{}{}", "[1,\n2]"];
     let expected = ["7", r#""""#, r#""hello""#, r#""[1,""#, r#""a\nb""#, r#""{}{}""#, "[1,2]"];
-    let mut nodes = ["n0", "n1"].map(|me| {
-        let mut host = Host::<Replica<Texts>>::new();
-        host.deliver(&init("c0", me, &["n0", "n1"]));
-        host
-    });
-    let mut sent = Vec::new();
+    let mut cluster = NodeCluster::<Replica<Texts>>::under_maelstrom(2);
     for text in texts {
-        let body = json!({"type": "say", "text": text, "msg_id": 2}).to_string();
-        sent.extend(nodes[1].deliver(&line("c1", "n1", &body)));
+        cluster.send(1, json!({"type": "say", "text": text}));
     }
-    for _ in 0..300 {
-        for message in std::mem::take(&mut sent).into_iter().filter(|message| message.dest.starts_with('n')) {
-            let body = serde_json::to_string(&message.body).expect("the value is valid JSON");
-            let to = usize::from(message.dest == "n1");
-            sent.extend(nodes[to].deliver(&line(&message.src, &message.dest, &body)));
-        }
-        for node in &mut nodes {
-            sent.extend(node.advance(Duration::from_millis(10)));
-        }
-    }
-    for node in &nodes {
-        let texts = node.engine.node().expect("the node is initialized").log().view().0.iter();
-        // This test reserializes each message, which removes whitespace between elements, so ignore whitespace.
+    cluster.advance(Duration::from_secs(3));
+    for node in cluster.nodes() {
+        // A line break between elements becomes other whitespace.
+        let texts = node.log().view().0.iter();
         let texts: Vec<_> = texts.map(|text| String::from_utf8_lossy(text).replace([' ', '\t'], "")).collect();
         assert_eq!(texts, expected);
     }

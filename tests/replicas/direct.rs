@@ -7,9 +7,9 @@ use std::time::Duration;
 use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::nodes::Broadcast;
 use serde_json::json;
+use test_support::cluster::NodeCluster;
 use test_support::rng::Rng;
 
-use crate::cluster::NodeCluster;
 use crate::convergence::RECOVERY;
 use crate::network::{Action, Cluster, Network};
 use crate::seeds::each_seed;

@@ -6,11 +6,9 @@ use gossip_gloomers::node::Node;
 use gossip_gloomers::nodes::{Kafka, LinKv};
 use gossip_gloomers::storage::{Batch, MemoryLog, Storage};
 use serde_json::json;
+use test_support::cluster::{NodeCluster, links};
 use test_support::earlier::stored_files;
 use test_support::rng::Rng;
-
-use crate::cluster::NodeCluster;
-use crate::fault_plan::links;
 
 const NODES: usize = 3;
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use gossip_gloomers::gossip::Settings;
+use test_support::cluster::links;
 use test_support::rng::Rng;
 
 use crate::network::{Action, Cluster, Network};
@@ -69,11 +70,6 @@ fn settings(rng: &mut Rng, mode: Mode, network: &Network) -> Settings {
         }
     };
     Settings { max_staleness }
-}
-
-/// Returns all directed links of a cluster, as (from, to).
-pub(crate) fn links(nodes: usize) -> impl Iterator<Item = (usize, usize)> {
-    (0..nodes).flat_map(move |from| (0..nodes).map(move |to| (from, to)))
 }
 
 /// Picks the links for a partition: a symmetric split, a one-way split, or a random set of links.

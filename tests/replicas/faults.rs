@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use test_support::cluster::links;
 use test_support::rng::Rng;
 
-use crate::fault_plan;
 use crate::network::Action;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,6 +155,6 @@ pub(crate) fn isolate(nodes: usize, node: usize) -> Action {
 
 /// Returns a partition of the directed links for which `is_blocked` holds.
 pub(crate) fn block(nodes: usize, mut is_blocked: impl FnMut(usize, usize) -> bool) -> Action {
-    let links: BTreeSet<_> = fault_plan::links(nodes).filter(|(from, to)| is_blocked(*from, *to)).collect();
+    let links: BTreeSet<_> = links(nodes).filter(|(from, to)| is_blocked(*from, *to)).collect();
     Action::Partition(links)
 }

@@ -1,13 +1,13 @@
 //! Tests a node that forgets to forward [`Node::on_settled`] to its replicated log.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use gossip_gloomers::gossip::{Message, Origin, Replicated, Settings, Tick, View};
 use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
 use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::requests;
-use test_support::host::{Host, init, line};
+use serde_json::json;
+use test_support::cluster::NodeCluster;
 
 requests! {
     /// Requests to the node.
@@ -37,7 +37,7 @@ struct Forgetful(Replicated<Total>);
 impl Node for Forgetful {
     type Request<'a> = Request<'a>;
     type Timer = Tick;
-    type Call = Infallible;
+    type Call = !;
     type Options = Settings;
 
     fn start(context: &NodeContext<'_, Settings>, _: &mut Outbox<Self>) -> Self {
@@ -61,25 +61,9 @@ impl Node for Forgetful {
 
 #[test]
 fn replication_works_even_if_the_node_does_not_forward_on_settled() {
-    let mut nodes = ["n0", "n1"].map(|me| {
-        let mut host = Host::<Forgetful>::new();
-        host.deliver(&init("c0", me, &["n0", "n1"]));
-        host
-    });
-    let mut sent = nodes[1].deliver(&line("c1", "n1", r#"{"type":"add","delta":7,"msg_id":2}"#));
-    for _ in 0..300 {
-        for message in std::mem::take(&mut sent).into_iter().filter(|message| message.dest.starts_with('n')) {
-            let to = usize::from(message.dest == "n1");
-            sent.extend(nodes[to].deliver(&line(
-                &message.src,
-                &message.dest,
-                &serde_json::to_string(&message.body).expect("the value is valid JSON"),
-            )));
-        }
-        for node in &mut nodes {
-            sent.extend(node.advance(Duration::from_millis(10)));
-        }
-    }
-    let totals = nodes.each_ref().map(|node| node.engine.node().expect("the node is initialized").0.view().0);
+    let mut cluster = NodeCluster::<Forgetful>::under_maelstrom(2);
+    cluster.send(1, json!({"type": "add", "delta": 7}));
+    cluster.advance(Duration::from_secs(3));
+    let totals: Vec<_> = cluster.nodes().map(|node| node.0.view().0).collect();
     assert_eq!(totals, [7, 7]);
 }

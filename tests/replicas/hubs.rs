@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use gossip_gloomers::gossip::Settings;
+use test_support::cluster::links;
 use test_support::rng::Rng;
 
 use crate::MAX_ROUND_WAIT;
-use crate::fault_plan::links;
 use crate::network::{Action, Cluster, Network};
 use crate::seeds::each_seed;
 

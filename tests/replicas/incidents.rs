@@ -8,9 +8,9 @@ use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::logging::listener;
 use gossip_gloomers::nodes::Broadcast;
 use serde_json::json;
+use test_support::cluster::NodeCluster;
 use test_support::rng::Rng;
 
-use crate::cluster::NodeCluster;
 use crate::network::{Action, Cluster, Network};
 
 const LATENCY: Duration = Duration::from_millis(100);

@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use gossip_gloomers::gossip::Settings;
 use serde_json::{Value, json};
+use test_support::cluster::{NodeCluster, links};
 use test_support::rng::Rng;
 
-use crate::cluster::NodeCluster;
-use crate::fault_plan::links;
 use crate::plans::Plan;
 use crate::recording_node::RecordingNode;
 

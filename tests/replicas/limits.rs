@@ -7,9 +7,9 @@ use gossip_gloomers::nodes::kafka::Kafka;
 use gossip_gloomers::time::Time;
 use gossip_gloomers::wire::{REQUEST, TooLarge};
 use serde_json::Value;
+use test_support::cluster::NodeCluster;
 use test_support::rng::Rng;
 
-use crate::cluster::NodeCluster;
 use crate::network::{Cluster, Network};
 
 const MICROSECOND: Duration = Duration::from_micros(1);

@@ -7,11 +7,11 @@ use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::nodes::{Broadcast, Kafka};
 use serde_json::{Value, json};
 use test_support::bare_node::{BareNode, EPOCH, init};
+use test_support::cluster::{NodeCluster, Predicate};
 use test_support::gossip_meta::{Ack, Label, Meta};
 use test_support::host::{Host, line};
 use test_support::rng::Rng;
 
-use crate::cluster::{NodeCluster, Predicate};
 use crate::recording_node::RecordingNode;
 use crate::seeds::each_seed;
 
@@ -120,7 +120,7 @@ fn direct_mode_resumes_after_a_heal_whichever_message_is_lost() {
 
 #[test]
 fn a_node_that_does_not_respond_is_sent_at_most_a_hundred_kilobytes_a_second() {
-    const MINUTE: Duration = Duration::from_secs(60);
+    const MINUTE: Duration = Duration::from_mins(1);
     let mut node = BareNode::<RecordingNode>::with_options(Settings::default());
     node.feed(init(0, 2).as_bytes());
     let operation = "x".repeat(4_000);

@@ -8,7 +8,6 @@ extern crate gossip_gloomers_runtime as gossip_gloomers;
 
 mod any_text;
 mod backlog;
-mod cluster;
 mod convergence;
 mod costs;
 mod decode;

@@ -9,11 +9,11 @@ use gossip_gloomers::nodes::Broadcast;
 use gossip_gloomers::time::Time;
 use serde_json::{Value, json};
 use test_support::bare_node::{BareNode, EPOCH, init};
+use test_support::cluster::NodeCluster;
 use test_support::gossip_meta::{Label, Meta};
 use test_support::host::line;
 use test_support::rng::Rng;
 
-use crate::cluster::NodeCluster;
 use crate::fault_plan::{self, FaultPlan};
 use crate::network::Packet;
 use crate::recording_node::{OpId, RecordingNode};

@@ -5,8 +5,11 @@ use std::time::Duration;
 
 use gossip_gloomers::engine::StateMachine as _;
 use gossip_gloomers::gossip::Settings;
+use gossip_gloomers::node::Node;
 use gossip_gloomers::time::Time;
+use serde_json::Value;
 use test_support::bare_node::{BareNode, EPOCH, init};
+use test_support::cluster::NodeCluster;
 use test_support::rng::Rng;
 
 use crate::decode::{self, GossipMessage, Output};
@@ -15,7 +18,7 @@ use crate::recording_node::{OpId, RecordingNode};
 use crate::slow_reader::SlowReader;
 
 /// The maximum difference between the wall clocks of nodes.
-const SKEW: Duration = Duration::from_secs(3600);
+const SKEW: Duration = Duration::from_hours(1);
 
 /// A scheduled event.
 #[derive(Debug)]
@@ -40,6 +43,22 @@ pub(crate) enum Action {
     Partition(BTreeSet<(usize, usize)>),
     /// Ends all partitions, message loss and duplication, and restarts or resumes every node that is not running.
     Heal,
+}
+
+impl Action {
+    /// Carries out the action on a cluster of other nodes. A start also replaces a running process, and an append sends
+    /// the request `write`.
+    pub(crate) fn perform<N: Node<Options: Copy + Default>>(self, cluster: &mut NodeCluster<N>, write: Value) {
+        match self {
+            Self::Append(node) => cluster.send(node, write),
+            Self::Kill(node) => cluster.kill(node),
+            Self::Pause(node) => cluster.pause(node),
+            Self::Partition(links) => cluster.blocked = links,
+            Self::Heal => cluster.heal(),
+            Self::Start(node) => cluster.restart(node),
+            Self::Resume(_) => unreachable!("only a heal ends a pause"),
+        }
+    }
 }
 
 /// A message in transit.

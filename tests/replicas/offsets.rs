@@ -6,9 +6,9 @@ use std::time::Duration;
 use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::nodes::Kafka;
 use serde_json::json;
+use test_support::cluster::NodeCluster;
 use test_support::rng::Rng;
 
-use crate::cluster::NodeCluster;
 use crate::seeds::each_seed;
 
 const LATENCY: Duration = Duration::from_millis(10);

@@ -6,7 +6,7 @@ use gossip_gloomers::logging::listener;
 use gossip_gloomers::outbox::{MAX_CALL_BYTES, MAX_CALLS};
 use gossip_gloomers::prelude::*;
 use gossip_gloomers::tasks::MAX_TASKS;
-use test_support::bare_node::{self, BareNode};
+use test_support::cluster::{NodeCluster, links};
 use test_support::host::line;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -150,50 +150,29 @@ async fn deliver(node: &Context<Replica>, delivery: Delivery) -> Result {
     Ok(())
 }
 
-/// The fields of a message that [`Pair`] needs.
-#[derive(Deserialize)]
-struct Message<'a> {
-    src: &'a str,
-    dest: &'a str,
-    body: Body,
-}
-
-#[derive(Deserialize)]
-struct Body {
-    msg_id: Option<i64>,
-    code: Option<u64>,
-}
-
-/// Two nodes, a client, and a lin-kv that acknowledges every request. Messages take no time.
-struct Pair {
-    nodes: [BareNode<Async<Replica>>; 2],
-    is_cut: bool,
-    /// The error code of each reply to the client, or `None` for a success.
-    replies: Vec<Option<u64>>,
-}
+/// Two nodes whose messages take no time.
+struct Pair(NodeCluster<Async<Replica>>);
 
 impl Pair {
     /// Returns two nodes that cannot reach each other.
     fn partitioned() -> Self {
-        let nodes = [0, 1].map(|index| {
-            let mut node = BareNode::with_options(());
-            node.feed(bare_node::init(index, 2).as_bytes());
-            node.output().clear();
-            node
-        });
-        Self { nodes, is_cut: true, replies: Vec::new() }
+        let mut cluster = NodeCluster::under_maelstrom(2);
+        cluster.blocked = links(2).collect();
+        Self(cluster)
     }
 
-    /// Sends a request `count` times to each node, and returns the codes of the immediate replies.
+    /// Sends a request `count` times to each node. Returns the error code of each immediate reply, or `None` for a
+    /// success.
     fn request(&mut self, body: &str, count: usize) -> Vec<Option<u64>> {
-        self.replies.clear();
-        for (index, name) in ["n0", "n1"].into_iter().enumerate() {
-            let request = line("c1", name, body);
+        let mut codes = Vec::new();
+        for node in [0, 1] {
             for _ in 0..count {
-                self.feed(index, request.as_bytes());
+                self.0.send_text(node, body);
+                self.advance(Duration::ZERO);
+                codes.extend(self.0.replies.iter().map(|reply| reply["code"].as_u64()));
             }
         }
-        std::mem::take(&mut self.replies)
+        codes
     }
 
     fn write(&mut self, delivery: Delivery, count: usize) -> Vec<Option<u64>> {
@@ -204,44 +183,20 @@ impl Pair {
         self.request(r#"{"type":"read","msg_id":1}"#, 1) == [None, None]
     }
 
-    fn feed(&mut self, index: usize, line: &[u8]) {
-        self.nodes[index].feed(line);
-        self.run(index, Duration::ZERO);
-    }
-
-    /// Advances one node's clock, and delivers its messages.
-    fn run(&mut self, index: usize, duration: Duration) {
-        self.nodes[index].advance(duration, |_| {});
-        let output = String::from_utf8(std::mem::take(self.nodes[index].output())).expect("JSON is text");
-        for text in output.lines() {
-            let Message { src, dest, body } = serde_json::from_str(text).expect("a valid message");
-            match dest {
-                "c1" => self.replies.push(body.code),
-                "lin-kv" => {
-                    let reply = format!(r#"{{"type":"write_ok","in_reply_to":{}}}"#, body.msg_id.expect("a call"));
-                    self.feed(index, line(dest, src, &reply).as_bytes());
-                }
-                _ if self.is_cut => {}
-                _ => self.feed(1 - index, text.as_bytes()),
-            }
-        }
-    }
-
+    /// Advances the clock. The messages that the partition drops are not kept, because they can take a gigabyte.
     fn advance(&mut self, duration: Duration) {
-        for _ in 0..duration.as_millis() {
-            self.run(0, SECOND / 1000);
-            self.run(1, SECOND / 1000);
-        }
+        self.0.advance(duration);
+        self.0.undelivered.clear();
     }
 
     /// Ends the partition, and checks that the backlogs drain, that no accepted message is lost, and that a further
     /// write succeeds.
     fn assert_recovery(&mut self, delivery: Delivery) {
-        self.is_cut = false;
+        self.0.heal();
         self.advance(10 * SECOND);
 
-        for node in &self.nodes {
-            assert_eq!(format!("{:?}", node.node()), "Async { tasks: 1, pending: 1, .. }", "{delivery:?}");
+        for node in self.0.nodes() {
+            assert_eq!(format!("{node:?}"), "Async { tasks: 1, pending: 1, .. }", "{delivery:?}");
         }
         assert!(APPLIED.get() >= ACCEPTED.get(), "{} of {} updates have arrived", APPLIED.get(), ACCEPTED.get());
         assert_eq!(self.write(delivery, 1), [None, None], "{delivery:?}");
@@ -322,7 +277,8 @@ fn nodes_that_are_full_of_awaited_relays_serve_reads_and_recover() {
     // The requests of a peer have the larger quota of calls.
     for (index, request) in [line("n1", "n0", RELAY), line("n0", "n1", RELAY)].iter().enumerate() {
         for _ in 0..MAX_TASKS {
-            pair.feed(index, request.as_bytes());
+            pair.0.deliver(index, request.as_bytes());
+            pair.advance(Duration::ZERO);
         }
     }
     assert!(pair.serves_reads());

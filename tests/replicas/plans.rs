@@ -5,9 +5,9 @@ use std::time::Duration;
 use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::node::Node;
 use serde_json::Value;
+use test_support::cluster::NodeCluster;
 use test_support::rng::Rng;
 
-use crate::cluster::NodeCluster;
 use crate::faults::{Fault, LastingCut};
 use crate::network::Action;
 
@@ -179,7 +179,7 @@ impl Plan {
                     cluster.restart(node);
                 }
                 Step::Write { .. } | Step::Start { .. } | Step::Heal => {
-                    cluster.perform(self.action(step), write(index));
+                    self.action(step).perform(cluster, write(index));
                 }
             }
         }

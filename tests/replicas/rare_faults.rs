@@ -8,9 +8,9 @@ use std::time::Duration;
 use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::nodes::{Broadcast, Kafka};
 use serde_json::json;
+use test_support::cluster::NodeCluster;
 use test_support::rng::Rng;
 
-use crate::cluster::NodeCluster;
 use crate::convergence::RECOVERY;
 use crate::faults::{block, isolate, ring};
 use crate::network::Action::{Append, Heal, Pause, Resume};

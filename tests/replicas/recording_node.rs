@@ -1,7 +1,6 @@
 //! A node that records every operation it applies, and panics if an operation is applied twice.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fmt::Debug;
 
 use gossip_gloomers::gossip::log::Origin;
@@ -66,7 +65,7 @@ where
 {
     type Request<'a> = Request<'a>;
     type Timer = Tick;
-    type Call = Infallible;
+    type Call = !;
     type Options = Settings;
 
     fn start(context: &NodeContext<'_, Settings>, _: &mut Outbox<Self>) -> Self {

@@ -5,10 +5,8 @@ use std::time::Duration;
 use gossip_gloomers::nodes::LinKv;
 use gossip_gloomers::raft::Settings;
 use serde_json::{Value, json};
+use test_support::cluster::{NodeCluster, links};
 use test_support::rng::Rng;
-
-use crate::cluster::NodeCluster;
-use crate::fault_plan::links;
 
 const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)

@@ -9,9 +9,9 @@ use std::time::Duration;
 use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::nodes::Kafka;
 use serde_json::{Value, json};
+use test_support::cluster::NodeCluster;
 use test_support::rng::Rng;
 
-use crate::cluster::NodeCluster;
 use crate::convergence::RECOVERY;
 use crate::faults::{LastingCut, block};
 use crate::lasting_cuts;
@@ -233,7 +233,7 @@ fn a_slow_kafka_cluster_recovers_in_time_from_many_restarts_around_a_cut() {
         for (wait, action) in waits.into_iter().zip(actions.clone()) {
             cluster.advance(Duration::from_micros(wait));
             acknowledged += cluster.take_replies("send_ok");
-            cluster.perform(action, send(7));
+            action.perform(&mut cluster, send(7));
         }
         let recovery = time_to_show(&mut cluster, acknowledged);
         assert!(recovery <= SLOW_KAFKA_RECOVERY, "the recovery takes {recovery:?}");

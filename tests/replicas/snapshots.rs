@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use gossip_gloomers::nodes::LinKv;
 use serde_json::json;
+use test_support::cluster::NodeCluster;
 use test_support::rng::Rng;
 
-use crate::cluster::NodeCluster;
 use crate::seeds::each_seed;
 
 #[test]

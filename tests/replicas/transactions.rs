@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use gossip_gloomers::nodes::{PnCounter, Txn};
 use serde_json::{Value, json};
+use test_support::cluster::NodeCluster;
 use test_support::rng::Rng;
 
-use crate::cluster::NodeCluster;
 use crate::seeds::each_seed;
 
 const KEYS: [u64; 4] = [0, 1, 2, 3];

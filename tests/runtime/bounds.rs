@@ -62,23 +62,19 @@ fn is_rejection(kind: &str, body: &[u8]) -> bool {
 }
 
 /// Writes `value` at n0 with the request that `write` builds, and then checks the result at n1 with `read`.
-fn check<N: Node<Options: Default>>(value: &Value, write: impl Fn(&str) -> String, read: &str) {
+fn check<N: Node<Options: Copy + Default>>(value: &Value, write: impl Fn(&str) -> String, read: &str) {
     let mut pair = Pair::<N>::new();
-    let (_, before) = pair.request(1, read);
+    let before = [0, 1].map(|node| pair.request(node, read));
     let sent = value.text();
     let (kind, body) = pair.request(0, &write(&sent));
-    pair.advance(Duration::from_secs(3));
+    pair.0.advance(Duration::from_secs(3));
     if is_rejection(&kind, &body) {
         assert!(
             find(&body, b"16 MiB").or_else(|| find(&body, b"100 levels")).is_some(),
             "the error does not mention the limit: {kind}"
         );
-        for node in [0, 1] {
-            assert!(
-                without_in_reply_to(&pair.request(node, read).1) == without_in_reply_to(&before),
-                "a rejected write took effect"
-            );
-        }
+        let after = [0, 1].map(|node| pair.request(node, read));
+        assert!(after == before, "a rejected write took effect");
     } else {
         assert!(kind.ends_with("_ok"), "{value:?}: {kind}, {:.300}", String::from_utf8_lossy(&body));
         let (kind, found) = pair.request(1, read);
@@ -90,13 +86,6 @@ fn check<N: Node<Options: Default>>(value: &Value, write: impl Fn(&str) -> Strin
     }
     // The node must still be responsive.
     assert!(pair.request(0, read).0.ends_with("_ok") || pair.request(0, read).0 == "error");
-}
-
-/// Removes `in_reply_to` from a body, so that two replies can be compared.
-fn without_in_reply_to(body: &[u8]) -> Vec<u8> {
-    let Some(start) = find(body, b"\"in_reply_to\":") else { return body.to_vec() };
-    let end = body[start..].iter().position(|byte| b",}".contains(byte)).map_or(body.len(), |at| start + at);
-    [&body[..start], &body[end..]].concat()
 }
 
 proptest! {

@@ -1,6 +1,5 @@
 //! Tests that a Raft-based node can store its own records, and that they survive Raft's snapshots.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine as _};
@@ -54,7 +53,7 @@ const OWN_RECORDS: [&[u8]; 2] = [b"mine", b"e 1 2 3 4 5 6"];
 impl Node for Counter {
     type Request<'a> = Request<'a>;
     type Timer = Tick;
-    type Call = Infallible;
+    type Call = !;
     type Options = Settings;
 
     const STORES: bool = true;

@@ -1,7 +1,6 @@
 //! Tests of serde types as requests and as outgoing bodies, and of the forms of `requests!`.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::marker::PhantomData;
 use std::time::Duration;
 
@@ -178,7 +177,7 @@ struct Relay;
 
 impl Node for Relay {
     type Request<'a> = Serde<Borrowed<'a>>;
-    type Timer = Infallible;
+    type Timer = !;
     type Call = ReplyTo;
     type Options = ();
 

@@ -20,6 +20,7 @@ pub mod allocations;
 pub mod bare_node;
 pub mod binary;
 pub mod built;
+pub mod cluster;
 pub mod corpus;
 pub mod earlier;
 pub mod executables;

@@ -20,12 +20,12 @@ fn large(letter: &str) -> String {
 fn transactions_that_exceed_one_message_are_split_over_several() {
     let mut pair = Pair::<ListAppend>::new();
     for key in 0..6 {
-        pair.send(1, &format!(r#""type":"txn","txn":[["append",{key},{}]]"#, large("x")));
+        let body = format!(r#"{{"type":"txn","txn":[["append",{key},{}]],"msg_id":{key}}}"#, large("x"));
+        pair.0.send_text(1, &body);
     }
-    pair.advance(std::time::Duration::from_secs(3));
-    let replies = pair.replies();
-    assert_eq!(replies.len(), 6);
-    assert!(replies.iter().all(|reply| find(reply, b"\"txn_ok\"").is_some()));
+    pair.0.advance(std::time::Duration::from_secs(3));
+    assert_eq!(pair.0.replies.len(), 6);
+    assert_eq!(pair.0.take_replies("txn_ok"), 6);
     for key in 0..6 {
         let (kind, body) = pair.request(0, &format!(r#""type":"txn","txn":[["r",{key},null]]"#));
         assert!(kind == "txn_ok" && body.len() > LARGE, "{key}: {kind}");
@@ -105,7 +105,7 @@ fn messages_that_exceed_one_poll_are_returned_by_the_next() {
         let key = ["a", "b"][number % 2];
         assert_eq!(pair.request(0, &format!(r#""type":"send","key":"{key}","msg":{}"#, large("x"))).0, "send_ok");
     }
-    pair.advance(std::time::Duration::from_secs(5));
+    pair.0.advance(std::time::Duration::from_secs(5));
     let (mut a, mut b, mut seen) = (0, 0, 0);
     for _ in 0..6 {
         let (kind, body) = pair.request(1, &format!(r#""type":"poll","offsets":{{"a":{a},"b":{b},"a":{a}}}"#));
@@ -154,7 +154,7 @@ fn reading_an_oversized_set_fails_and_the_node_keeps_running() {
     for letter in ["a", "b", "c", "d", "e"] {
         assert_eq!(pair.request(0, &format!(r#""type":"broadcast","message":{}"#, large(letter))).0, "broadcast_ok");
     }
-    pair.advance(std::time::Duration::from_secs(5));
+    pair.0.advance(std::time::Duration::from_secs(5));
     for node in [0, 1] {
         let (kind, body) = pair.request(node, r#""type":"read""#);
         assert!(is_rejection(&kind, &body) && find(&body, MAX_LINE.to_string().as_bytes()).is_some(), "{kind}");

@@ -1,7 +1,6 @@
 //! Tests what a node still sends when its input ends, or when a handler panics.
 
 use std::cell::RefCell;
-use std::convert::Infallible;
 use std::fmt::Write as _;
 use std::io::{Read as _, Seek as _, Write as _};
 use std::os::fd::AsFd as _;
@@ -64,7 +63,7 @@ enum Timer {
 impl Node for WithCallbacks {
     type Request<'a> = Serde<Request>;
     type Timer = Timer;
-    type Call = Infallible;
+    type Call = !;
     type Options = ();
 
     fn start(_: &NodeContext<'_, ()>, _: &mut Outbox<Self>) -> Self {

@@ -1,6 +1,5 @@
 //! Tests what the process of a node writes to stderr: its log, its facts, and the error that ends it.
 
-use std::convert::Infallible;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Command, ExitCode, Stdio};
@@ -29,8 +28,8 @@ enum Request {
 
 impl Node for Talkative {
     type Request<'a> = Serde<Request>;
-    type Timer = Infallible;
-    type Call = Infallible;
+    type Timer = !;
+    type Call = !;
     type Options = ();
 
     fn start(_: &NodeContext<'_, ()>, _: &mut Outbox<Self>) -> Self {

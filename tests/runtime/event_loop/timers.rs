@@ -34,7 +34,7 @@ fn idle(ms: u64, count: usize) -> Echo {
 fn timers_fire_while_input_is_idle() {
     // A busy machine delays many deadlines, but not all.
     poll_until("a deadline that fires on time", || {
-        idle(5, 20).ticks.windows(2).any(|pair| pair[1].since(pair[0]) < Duration::from_millis(25)).then_some(())
+        idle(5, 20).ticks.array_windows().any(|&[one, next]| next.since(one) < Duration::from_millis(25)).then_some(())
     });
 }
 

@@ -43,7 +43,7 @@ struct Proxy;
 
 impl Node for Proxy {
     type Request<'a> = Request<'a>;
-    type Timer = std::convert::Infallible;
+    type Timer = !;
     type Call = ReplyTo;
     type Options = ();
 

@@ -1,7 +1,6 @@
 //! Tests the values that the runtime treats differently from `serde_json`, and those at the edges of JSON.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 
 use gossip_gloomers::kv::LIN_KV;
 use gossip_gloomers::node::{Node, NodeContext, Peer, ReplyTo, Response, Service};
@@ -60,7 +59,7 @@ struct Callbacks;
 
 impl Node for Callbacks {
     type Request<'a> = Serde<()>;
-    type Timer = Infallible;
+    type Timer = !;
     type Call = ();
     type Options = ();
 

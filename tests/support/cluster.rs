@@ -1,4 +1,6 @@
-//! A cluster of built-in nodes with a client, on a network that delays and drops messages.
+//! A cluster of in-process nodes with a client, on a network that delays and drops messages.
+//!
+//! Every line that a node sends must be valid for Maelstrom, within the limit of a line, and readable for its receiver.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,15 +9,27 @@ use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine as _};
 use gossip_gloomers::node::Node;
 use gossip_gloomers::storage::MemoryLog;
 use gossip_gloomers::time::Time;
+use gossip_gloomers::wire::MAX_LINE;
 use serde_json::{Value, json};
-use test_support::bare_node::{BareNode, EPOCH, init};
-use test_support::rng::Rng;
 
-use crate::fault_plan::links;
-use crate::network::Action;
+use crate::bare_node::{self, BareNode, EPOCH};
+use crate::protocol::{self, SentMessage};
+use crate::rng::Rng;
 
 /// Selects a message by its body.
-pub(crate) type Predicate = Box<dyn FnMut(&Value) -> bool>;
+pub type Predicate = Box<dyn FnMut(&Value) -> bool>;
+
+/// Returns all directed links of a cluster, as (from, to).
+pub fn links(nodes: usize) -> impl Iterator<Item = (usize, usize)> {
+    (0..nodes).flat_map(move |from| (0..nodes).map(move |to| (from, to)))
+}
+
+/// A line on its way to a node.
+struct InTransit {
+    to: usize,
+    line: Vec<u8>,
+    is_from_service: bool,
+}
 
 /// A node and its start time.
 struct Process<N: Node> {
@@ -41,70 +55,92 @@ impl<N: Node> Process<N> {
 }
 
 /// A cluster of nodes of the same type, with a client, and mocks of lin-kv and lin-tso.
-pub(crate) struct NodeCluster<N: Node> {
+pub struct NodeCluster<N: Node> {
     processes: Vec<Process<N>>,
     /// The disk of each node, or none at all.
     disks: Vec<MemoryLog>,
     now: Time,
     settings: N::Options,
+    /// Whether `init` has an `id`, from which a node learns that the services exist.
+    is_under_maelstrom: bool,
     /// Each message takes a random time between these two.
-    pub(crate) min_latency: Duration,
+    pub min_latency: Duration,
     max_latency: Duration,
     rng: Rng,
-    network: BTreeMap<(Time, u64), (usize, Vec<u8>)>,
+    network: BTreeMap<(Time, u64), InTransit>,
     sequence: u64,
     /// Directed links, as (from, to), that drop every message.
-    pub(crate) blocked: BTreeSet<(usize, usize)>,
+    pub blocked: BTreeSet<(usize, usize)>,
     /// Further links that drop every message, and that no heal restores.
-    pub(crate) cut_for_good: BTreeSet<(usize, usize)>,
+    pub cut_for_good: BTreeSet<(usize, usize)>,
     /// The next message that matches this predicate is dropped.
     drop_next: Option<Predicate>,
     /// The messages that were dropped because they matched `drop_next`.
-    pub(crate) dropped: Vec<Value>,
+    pub dropped: Vec<Value>,
     /// The messages that were dropped on `blocked` links.
-    pub(crate) undelivered: Vec<Value>,
+    pub undelivered: Vec<Value>,
     /// The replies since the last request.
-    pub(crate) replies: Vec<Value>,
+    pub replies: Vec<Value>,
+    /// The latest reply, as the node has written it.
+    pub last_reply_line: Vec<u8>,
+    /// The number of the services' next responses that are lost.
+    pub lost_responses: usize,
     /// Extra latency for responses from the services.
-    pub(crate) lin_kv_delay: Duration,
+    pub lin_kv_delay: Duration,
     /// How far the wall clock is behind for the processes that start from now on.
-    pub(crate) clock_behind: Duration,
+    pub clock_behind: Duration,
     /// The contents of lin-kv.
-    lin_kv: BTreeMap<String, Value>,
-    /// The number of timestamps that lin-tso has given.
-    timestamps: u64,
+    pub lin_kv: BTreeMap<String, Value>,
+    /// The timestamp that lin-tso gives next.
+    pub next_timestamp: u64,
     /// The number of messages sent between nodes.
-    pub(crate) messages: usize,
+    pub messages: usize,
 }
 
 impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
     /// Creates a cluster with default options and runs it for two seconds.
-    pub(crate) fn of(nodes: usize, latency: Duration, rng: Rng) -> Self {
+    pub fn of(nodes: usize, latency: Duration, rng: Rng) -> Self {
         let mut cluster = Self::starting(nodes, latency, N::Options::default(), rng);
         cluster.advance(Duration::from_secs(2));
         cluster
     }
 
     /// Creates a cluster whose nodes have just received `init`.
-    pub(crate) fn starting(nodes: usize, latency: Duration, settings: N::Options, rng: Rng) -> Self {
+    pub fn starting(nodes: usize, latency: Duration, settings: N::Options, rng: Rng) -> Self {
         Self::new(nodes, latency, settings, rng, Vec::new())
     }
 
     /// Like [`Self::starting`], but each node has a disk.
-    pub(crate) fn with_disks(nodes: usize, latency: Duration, settings: N::Options, rng: Rng) -> Self {
+    pub fn with_disks(nodes: usize, latency: Duration, settings: N::Options, rng: Rng) -> Self {
         let disks = (0..nodes).map(|_| MemoryLog::default()).collect();
         Self::new(nodes, latency, settings, rng, disks)
     }
 
     /// Like [`Self::starting`], with a disk for each node or none at all.
-    pub(crate) fn new(nodes: usize, latency: Duration, settings: N::Options, rng: Rng, disks: Vec<MemoryLog>) -> Self {
+    pub fn new(nodes: usize, latency: Duration, settings: N::Options, rng: Rng, disks: Vec<MemoryLog>) -> Self {
+        let mut cluster = Self::killed(nodes, latency, settings, rng, disks);
+        cluster.heal();
+        cluster
+    }
+
+    /// Creates a cluster without disks or latency, whose nodes have just received `init` as Maelstrom writes it.
+    pub fn under_maelstrom(nodes: usize) -> Self {
+        let mut cluster = Self::killed(nodes, Duration::ZERO, N::Options::default(), Rng::new(1), Vec::new());
+        cluster.is_under_maelstrom = true;
+        cluster.heal();
+        cluster
+    }
+
+    /// Creates a cluster whose nodes start at the first heal.
+    fn killed(nodes: usize, latency: Duration, settings: N::Options, rng: Rng, disks: Vec<MemoryLog>) -> Self {
         let now = Time::from_millis(1);
-        let process = |_| Process { node: BareNode::with_options(settings), started: now, state: State::Running };
-        let mut cluster = Self {
+        let process = |_| Process { node: BareNode::with_options(settings), started: now, state: State::Killed };
+        Self {
             processes: (0..nodes).map(process).collect(),
             disks,
             now,
             settings,
+            is_under_maelstrom: false,
             min_latency: Duration::ZERO,
             max_latency: latency,
             rng,
@@ -116,32 +152,30 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
             dropped: Vec::new(),
             undelivered: Vec::new(),
             replies: Vec::new(),
+            last_reply_line: Vec::new(),
+            lost_responses: 0,
             lin_kv_delay: Duration::ZERO,
             clock_behind: Duration::ZERO,
             lin_kv: BTreeMap::new(),
-            timestamps: 0,
+            next_timestamp: 0,
             messages: 0,
-        };
-        for node in 0..nodes {
-            cluster.start(node);
         }
-        cluster
     }
 
     /// Partitions the nodes into two random groups.
-    pub(crate) fn partition(&mut self, rng: &mut Rng) {
+    pub fn partition(&mut self, rng: &mut Rng) {
         let nodes = self.processes.len();
         let side: Vec<bool> = (0..nodes).map(|_| rng.percent(50)).collect();
         self.blocked = links(nodes).filter(|(from, to)| side[*from] != side[*to]).collect();
     }
 
     /// Drops the next message between nodes that matches the predicate.
-    pub(crate) fn drop_next(&mut self, drop_next: impl FnMut(&Value) -> bool + 'static) {
+    pub fn drop_next(&mut self, drop_next: impl FnMut(&Value) -> bool + 'static) {
         self.drop_next = Some(Box::new(drop_next));
     }
 
-    /// Starts a new incarnation of a node.
-    fn start(&mut self, node: usize) {
+    /// Starts the next incarnation of a node, in place of any process that runs.
+    pub fn restart(&mut self, node: usize) {
         let behind = u64::try_from(self.clock_behind.as_micros()).expect("the clock is after the Unix epoch");
         let incarnation = EPOCH + self.now.as_nanos() / 1000 - behind;
         let config = EngineConfig { incarnation, seed: self.rng.below(u64::MAX), options: self.settings };
@@ -150,61 +184,53 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
             None => Engine::new(config),
         };
         self.processes[node] = Process { node: BareNode::of(engine), started: self.now, state: State::Running };
-        self.deliver(node, init(node, self.processes.len()).as_bytes());
+
+        let mut init = bare_node::init(node, self.processes.len());
+        if self.is_under_maelstrom {
+            init.insert_str(1, r#""id":1,"#);
+        }
+        self.deliver(node, init.as_bytes());
     }
 
-    /// Kills a node and starts its next incarnation.
-    pub(crate) fn restart(&mut self, node: usize) {
-        self.start(node);
+    /// Returns the time since a node's latest start.
+    pub fn uptime(&self, node: usize) -> Duration {
+        self.now.since(self.processes[node].started)
     }
 
     /// Empties the disk of a node, for its next start.
-    pub(crate) fn wipe(&mut self, node: usize) {
+    pub fn wipe(&mut self, node: usize) {
         self.disks[node] = MemoryLog::default();
     }
 
     /// Kills a node until the next heal.
-    pub(crate) fn kill(&mut self, node: usize) {
+    pub fn kill(&mut self, node: usize) {
         self.processes[node].state = State::Killed;
     }
 
     /// Pauses a node until the next heal.
-    pub(crate) fn pause(&mut self, node: usize) {
+    pub fn pause(&mut self, node: usize) {
         self.processes[node].state = State::Paused(Vec::new());
     }
 
     /// Ends all partitions, and restarts or resumes every node that is not running.
-    pub(crate) fn heal(&mut self) {
+    pub fn heal(&mut self) {
         self.blocked.clear();
         for node in 0..self.processes.len() {
             match std::mem::replace(&mut self.processes[node].state, State::Running) {
                 State::Running => {}
                 State::Paused(lines) => self.deliver(node, &lines),
-                State::Killed => self.start(node),
+                State::Killed => self.restart(node),
             }
         }
     }
 
-    /// Carries out an action. A start also replaces a running process, and an append sends the request `write`.
-    pub(crate) fn perform(&mut self, action: Action, write: Value) {
-        match action {
-            Action::Append(node) => self.send(node, write),
-            Action::Kill(node) => self.kill(node),
-            Action::Pause(node) => self.pause(node),
-            Action::Partition(links) => self.blocked = links,
-            Action::Heal => self.heal(),
-            Action::Start(node) => self.restart(node),
-            Action::Resume(_) => unreachable!("only a heal ends a pause"),
-        }
-    }
-
     /// Returns the latest process of each node.
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = &N> {
+    pub fn nodes(&self) -> impl Iterator<Item = &N> {
         self.processes.iter().map(|process| process.node.node())
     }
 
     /// Advances the clock, firing timers and delivering messages.
-    pub(crate) fn advance(&mut self, duration: Duration) {
+    pub fn advance(&mut self, duration: Duration) {
         let end = self.now + duration;
         loop {
             let timer = self.next_timer();
@@ -215,8 +241,12 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
 
             // A message goes before a timer that is due at the same time.
             if arrival == Some(next) {
-                let (_, (node, line)) = self.network.pop_first().expect("a message is in transit");
-                self.deliver(node, &line);
+                let (_, message) = self.network.pop_first().expect("a message is in transit");
+                if message.is_from_service && self.lost_responses > 0 {
+                    self.lost_responses -= 1;
+                } else {
+                    self.deliver(message.to, &message.line);
+                }
             } else if let Some((_, node)) = timer {
                 let process = &mut self.processes[node];
                 process.node.now = Time::ZERO + self.now.since(process.started);
@@ -233,12 +263,13 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
     }
 
     /// Passes lines to a node.
-    pub(crate) fn deliver(&mut self, node: usize, lines: &[u8]) {
+    pub fn deliver(&mut self, node: usize, lines: &[u8]) {
         let process = &mut self.processes[node];
         match &mut process.state {
             State::Running => {
                 process.node.now = Time::ZERO + self.now.since(process.started);
                 process.node.feed(lines);
+                assert_eq!(process.node.engine.counters().unreadable, 0, "n{node} could not parse a line");
                 self.collect(node);
             }
             State::Paused(waiting) => waiting.extend_from_slice(lines),
@@ -259,62 +290,91 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
 
     /// Passes a line from `node` to a service, to the clients or to another node. Only a message to a node can be lost.
     fn route(&mut self, node: usize, line: &[u8]) {
-        let message: Value = serde_json::from_slice(line).expect("nodes print JSON");
-        let dest = message["dest"].as_str().expect("a message has a dest");
+        assert!(line.trim_ascii_end().len() <= MAX_LINE, "n{node} has sent a line of {} bytes", line.len());
+        let SentMessage { src, dest, body } = protocol::messages(line).remove(0);
+        let body: Value = body.into_iter().collect();
         self.sequence += 1;
         let arrival = self.now + self.min_latency + self.rng.up_to(self.max_latency.saturating_sub(self.min_latency));
 
         if dest.starts_with("lin-") {
-            let body = &message["body"];
-            let response = if dest == "lin-tso" {
-                self.timestamps += 1;
-                timestamp(self.timestamps - 1, node, body)
-            } else {
-                swap(&mut self.lin_kv, node, body)
-            };
-            self.network.insert((arrival + self.lin_kv_delay, self.sequence), (node, response.into_bytes()));
+            let mut response = self.serve(&body);
+            response["in_reply_to"] = body["msg_id"].clone();
+            let line = format!("{}\n", envelope(&dest, &src, response)).into_bytes();
+            let message = InTransit { to: node, line, is_from_service: true };
+            self.network.insert((arrival + self.lin_kv_delay, self.sequence), message);
             return;
         }
         let Some(to) = dest.strip_prefix('n').and_then(|index| index.parse().ok()) else {
-            self.replies.push(message["body"].clone());
+            self.replies.push(body);
+            self.last_reply_line = line.to_vec();
             return;
         };
 
         self.messages += 1;
         if let Some(should_drop) = &mut self.drop_next
-            && should_drop(&message["body"])
+            && should_drop(&body)
         {
             self.drop_next = None;
-            self.dropped.push(message);
+            self.dropped.push(envelope(&src, &dest, body));
         } else if self.blocked.contains(&(node, to)) || self.cut_for_good.contains(&(node, to)) {
-            self.undelivered.push(message);
+            self.undelivered.push(envelope(&src, &dest, body));
         } else {
-            self.network.insert((arrival, self.sequence), (to, line.to_vec()));
+            let message = InTransit { to, line: line.to_vec(), is_from_service: false };
+            self.network.insert((arrival, self.sequence), message);
+        }
+    }
+
+    /// Executes a request to lin-kv or lin-tso, and returns the response. A compare-and-set creates a missing key.
+    fn serve(&mut self, request: &Value) -> Value {
+        let key = request["key"].to_string();
+        match request["type"].as_str() {
+            Some("ts") => {
+                self.next_timestamp += 1;
+                json!({"type": "ts_ok", "ts": self.next_timestamp - 1})
+            }
+            Some("write") => {
+                self.lin_kv.insert(key, request["value"].clone());
+                json!({"type": "write_ok"})
+            }
+            Some("cas") if self.lin_kv.get(&key).is_some_and(|value| *value != request["from"]) => {
+                json!({"type": "error", "code": 22, "text": "differs"})
+            }
+            Some("cas") => {
+                self.lin_kv.insert(key, request["to"].clone());
+                json!({"type": "cas_ok"})
+            }
+            _ => panic!("the mock services cannot execute {request}"),
         }
     }
 
     /// Sends a request and waits for the reply.
-    pub(crate) fn request(&mut self, node: usize, body: Value) -> Value {
+    pub fn request(&mut self, node: usize, body: Value) -> Value {
         let request = body.to_string();
         self.send(node, body);
         self.reply_within(Duration::from_secs(5)).unwrap_or_else(|| panic!("no reply to {request}"))
     }
 
     /// Sends a request without waiting for the reply.
-    pub(crate) fn send(&mut self, node: usize, mut body: Value) {
-        self.replies.clear();
+    pub fn send(&mut self, node: usize, mut body: Value) {
         body["msg_id"] = json!(1);
-        let line = format!("{}\n", json!({"src": "c1", "dest": format!("n{node}"), "body": body}));
+        self.send_text(node, &body.to_string());
+    }
+
+    /// Like [`Self::send`], for a body whose exact text matters. It needs a `msg_id`.
+    pub fn send_text(&mut self, node: usize, body: &str) {
+        self.replies.clear();
+        let line = format!("{{\"src\":\"c1\",\"dest\":\"n{node}\",\"body\":{body}}}\n");
+        assert!(line.trim_end().len() <= MAX_LINE, "the request itself is too long");
         self.deliver(node, line.as_bytes());
     }
 
     /// Removes the replies so far, and returns how many of them have this type.
-    pub(crate) fn take_replies(&mut self, reply_type: &str) -> usize {
+    pub fn take_replies(&mut self, reply_type: &str) -> usize {
         self.replies.drain(..).filter(|reply| reply["type"] == reply_type).count()
     }
 
     /// Waits for the reply to the last request.
-    pub(crate) fn reply_within(&mut self, timeout: Duration) -> Option<Value> {
+    pub fn reply_within(&mut self, timeout: Duration) -> Option<Value> {
         let end = self.now + timeout;
         loop {
             let reply = self.replies.pop();
@@ -326,23 +386,8 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
     }
 }
 
-/// Returns the response line of lin-tso.
-fn timestamp(ts: u64, node: usize, body: &Value) -> String {
-    let response = json!({"type": "ts_ok", "ts": ts, "in_reply_to": body["msg_id"]});
-    format!("{}\n", json!({"src": "lin-tso", "dest": format!("n{node}"), "body": response}))
-}
-
-/// Executes a compare-and-set with `create_if_not_exists`, and returns the response line.
-fn swap(lin_kv: &mut BTreeMap<String, Value>, node: usize, body: &Value) -> String {
-    let key = body["key"].as_str().expect("the request has a key").to_owned();
-    let value = lin_kv.entry(key).or_insert_with(|| body["from"].clone());
-    let done = *value == body["from"];
-    if done {
-        *value = body["to"].clone();
-    }
-    let response =
-        if done { json!({"type": "cas_ok"}) } else { json!({"type": "error", "code": 22, "text": "differs"}) };
-    let mut line = json!({"src": "lin-kv", "dest": format!("n{node}"), "body": response});
-    line["body"]["in_reply_to"] = body["msg_id"].clone();
-    format!("{line}\n")
+fn envelope(src: &str, dest: &str, body: Value) -> Value {
+    let mut message = json!({"src": src, "dest": dest});
+    message["body"] = body;
+    message
 }
