@@ -82,7 +82,10 @@ impl<E: Copy + Into<usize>> Deadlines<E> {
     }
 }
 
-/// Tracks the timers set for deadlines. Timers cannot be canceled, so a superseded timer is ignored when it fires.
+/// Tracks the timers set for deadlines.
+///
+/// A replica does not cancel a superseded timer. Its deadlines alternate between near and far, so the timer for the far
+/// one is often needed again. A timer that is no longer needed is ignored when it fires.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     /// The firing time of the next timer that is still needed.
