@@ -1,5 +1,6 @@
 //! Tests the short report of a simulation: its findings, its warnings, and the log that it points to.
 
+use std::assert_matches;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Barrier;
@@ -59,7 +60,7 @@ fn stderr_of(rust_log: &str, work: impl FnOnce()) -> Option<String> {
     test.args(["--exact", "--nocapture", std::thread::current().name().expect("the test's name")]);
     let output = test.env(CHILD, "1").env("RUST_LOG", rust_log).output().expect("the test runs");
     assert!(output.status.success(), "{output:?}");
-    Some(String::from_utf8_lossy(&output.stderr).into_owned())
+    Some(String::from_utf8_lossy_owned(output.stderr))
 }
 
 #[test]
@@ -119,7 +120,7 @@ fn simulations_on_different_threads_keep_their_own_warnings() {
         let simulation = echoes(&[kind; 3]);
         let mut cluster = simulation.cluster().expect("valid options");
         let text = simulation.run_on(&mut cluster, Workload::Echo, &mut InStep(&barrier)).expect("a run").to_string();
-        assert!(matches!(warnings(&text)[..], [only] if only.ends_with(&format!("{kind:?} (3 like this)"))), "{text}");
+        assert_matches!(warnings(&text)[..], [only] if only.ends_with(&format!("{kind:?} (3 like this)")), "{text}");
     };
     std::thread::scope(|scope| {
         scope.spawn(|| check("left"));
@@ -177,7 +178,7 @@ fn the_report_of_a_program_has_its_crash_and_its_warnings() {
         let simulation = Simulation::of_program("/bin/sh").arguments(["-c", script]).nodes(1);
         let text = text_of(&simulation.scenario(&plan(&["a"])).check_determinism(true));
         assert!(text.starts_with("n0 crashed after ") && text.contains("showed no difference"), "{text}");
-        assert!(matches!(warnings(&text)[..], [only] if only.ends_with(" s: try 1 (2 like this)")), "{text}");
+        assert_matches!(warnings(&text)[..], [only] if only.ends_with(" s: try 1 (2 like this)"), "{text}");
     };
     let Some(stderr) = stderr_of("debug", work) else { return };
     assert_eq!(stderr.matches("n0 stderr: chatter").count(), 1, "{stderr}");
@@ -196,4 +197,26 @@ fn the_runtime_logs_only_through_its_own_macros() {
         let logs = ["error", "warn", "info", "debug"].iter().any(|level| code.contains(&format!("log::{level}!")));
         assert!(!logs || code.contains("logging as log"), "{}: add `use crate::logging as log;`", path.display());
     }
+}
+
+#[test]
+fn a_simulation_names_each_built_in_node_by_a_path_that_users_can_import() {
+    macro_rules! assert_printed_as_written {
+        ($($node:ty),+) => {$(
+            let written = format!("Simulation::of::<{}>().seed(0)", stringify!($node));
+            assert_eq!(format!("{:?}", Simulation::of::<$node>()), written);
+        )+};
+    }
+    assert_printed_as_written!(
+        gossip_gloomers::nodes::Broadcast,
+        gossip_gloomers::nodes::GSet,
+        gossip_gloomers::nodes::LinKv,
+        gossip_gloomers::nodes::ListAppend,
+        gossip_gloomers::nodes::PnCounter,
+        gossip_gloomers::nodes::echo::Echo,
+        gossip_gloomers::nodes::g_counter::GCounter,
+        gossip_gloomers::nodes::kafka::Kafka,
+        gossip_gloomers::nodes::txn::Txn,
+        gossip_gloomers::nodes::unique_ids::UniqueIds
+    );
 }
