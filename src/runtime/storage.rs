@@ -21,13 +21,13 @@
 //! - A batch of records is never empty, because an empty batch seals its segment. A sealed segment is never reopened.
 //! - A file is removed only after the snapshot that replaces it is durable.
 
-#[cfg(test)]
-mod crashes;
 mod directory;
 mod files;
 mod format;
 #[cfg(feature = "simulation")]
 mod memory;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 use std::path::PathBuf;

@@ -18,8 +18,6 @@ mod operations;
 pub mod options;
 mod page;
 pub mod print;
-#[cfg(test)]
-mod recorded_runs;
 pub mod regression;
 pub mod render;
 pub mod run_report;
@@ -85,7 +83,5 @@ fn plan_unit(config: &TestConfig) -> &'static str {
     if config.guarantees().obeys_generator { "operation" } else { "turn" }
 }
 
-#[cfg(test)]
-mod agreement;
 #[cfg(test)]
 mod tests;

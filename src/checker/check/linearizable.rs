@@ -188,6 +188,4 @@ fn configuration(history: &History, register: &RegisterCalls, config: &Config<u3
 }
 
 #[cfg(test)]
-mod long_histories;
-#[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::StorageError;
 #[cfg(test)]
-use super::crashes::{self, Call, record};
+use super::tests::crashes::{self, Call, record};
 
 /// Returns a function that adds the action and the path to an I/O error.
 pub(super) fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StorageError {

@@ -134,6 +134,4 @@ impl Simulation {
 }
 
 #[cfg(test)]
-mod round_trip;
-#[cfg(test)]
 mod tests;

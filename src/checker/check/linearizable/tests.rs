@@ -1,8 +1,10 @@
 //! Tests the linearizability checker on small fixed histories and on random ones.
 
-use super::super::differential::generate;
-use super::super::differential::registers::{numbers, registers};
+mod long_histories;
+
 use super::super::testing::run;
+use super::super::tests::differential::generate;
+use super::super::tests::differential::registers::{numbers, registers};
 use super::*;
 use crate::check::{CheckReport, Verdict};
 use crate::history::OpKind;

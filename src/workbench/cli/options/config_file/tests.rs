@@ -1,5 +1,6 @@
 //! Tests of the options that a configuration file gives, alone and together with a command line.
 
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -195,7 +196,7 @@ fn a_mistake_in_the_file_is_named() {
     assert_eq!(errors("foo = 1\nbar = 2").matches("unknown key").count(), 2);
     let missing = with_file(Path::new("/nonexistent.toml"), "").expect_err("no file").to_string();
     assert!(missing.starts_with("Cannot read /nonexistent.toml: "), "{missing}");
-    assert!(matches!(with_file(Path::new("/nonexistent.toml"), "--help"), Err(Rejection::Help(_))));
+    assert_matches!(with_file(Path::new("/nonexistent.toml"), "--help"), Err(Rejection::Help(_)));
 }
 
 #[test]

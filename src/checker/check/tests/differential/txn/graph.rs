@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::database::Datatype;
-use crate::check::differential::transitive_closure;
+use crate::check::tests::differential::transitive_closure;
 
 // The labels of edges. A set of labels is a bit mask.
 pub(super) const WW: u8 = 1;

@@ -6,10 +6,10 @@ use gossip_gloomers_checker::check::{AnomalyKind, Verdict};
 use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, EarlyEnd, Excuse, Standard};
 use serde_json::{Value as Json, json};
 
-use super::junit::{CaseResult, Suite};
-use super::screen::Screen;
-use super::summary::{SummaryContext, plain_closing, summary};
-use super::tests::{FixedReport, results};
+use super::{FixedReport, results};
+use crate::report::junit::{CaseResult, Suite};
+use crate::report::screen::Screen;
+use crate::report::summary::{SummaryContext, plain_closing, summary};
 
 /// One check of each class: Maelstrom's, one that always counts, a strict one, and one beyond Maelstrom's.
 const CHECKS: [Check; 4] = [Check::Workload, Check::Facts, Check::Converged, Check::Progress];

@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 
 use rand::RngExt as _;
 
-use crate::check::differential::generate::{Rng, Service, one_of, weighted};
-use crate::check::differential::integers;
+use crate::check::tests::differential::generate::{Rng, Service, one_of, weighted};
+use crate::check::tests::differential::integers;
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process, TxnStep, txn_steps};
 

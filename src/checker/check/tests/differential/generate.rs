@@ -6,7 +6,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process};
 
-pub(in super::super) type Rng = ChaCha8Rng;
+pub(in crate::check) type Rng = ChaCha8Rng;
 
 const MAX_THREADS: u64 = 4;
 
@@ -20,7 +20,7 @@ const NEMESIS_RATE: f64 = 0.02;
 const ABANDON_RATE: f64 = 0.05;
 
 /// A simulated, possibly buggy service, together with its request generator.
-pub(in super::super) trait Service {
+pub(in crate::check) trait Service {
     /// Returns the function and value of the next request from `process`.
     fn request(&mut self, process: u64, rng: &mut Rng) -> (&'static str, Value);
 
@@ -54,7 +54,7 @@ pub(super) fn takes_effect(rng: &mut Rng, kind: OpKind) -> bool {
 
 /// Generates a history with fewer than `operation_limit` operations from `seed`. Each operation takes effect at some
 /// point between its invocation and its completion.
-pub(in super::super) fn generate<S: Service>(
+pub(in crate::check) fn generate<S: Service>(
     seed: u64,
     operation_limit: usize,
     new_service: impl Fn(&mut Rng) -> S,

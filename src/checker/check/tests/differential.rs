@@ -17,17 +17,17 @@ mod lock_models;
 mod locks;
 mod logs;
 mod queues;
-pub(super) mod registers;
+pub(in crate::check) mod registers;
 mod requests;
 mod sets;
 mod txn;
 
 use std::collections::BTreeSet;
 
-use super::{CheckError, CheckReport, Verdict};
+use crate::check::{CheckError, CheckReport, Verdict};
 use crate::edn::Value;
 use crate::history::History;
-pub(super) use generate::generate;
+pub(in crate::check) use generate::generate;
 use generate::{Rng, Service};
 
 /// The default number of histories per workload.

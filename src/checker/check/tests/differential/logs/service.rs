@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rand::RngExt as _;
 
 use super::operations::{BEFORE_FIRST_OFFSET, KEYS, LoggedMessage, OracleSend};
-use crate::check::differential::generate::{Rng, Service, one_of, takes_effect, weighted};
+use crate::check::tests::differential::generate::{Rng, Service, one_of, takes_effect, weighted};
 use crate::edn::Value;
 use crate::history::OpKind;
 

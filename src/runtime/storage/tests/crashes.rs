@@ -13,11 +13,11 @@ use proptest::prelude::RngExt as _;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use tempfile::TempDir;
 
-use super::{Batch, Storage, StorageError};
+use crate::storage::{Batch, Storage, StorageError};
 
 /// A system call that changes a file or a directory, or makes a change durable.
 #[derive(Debug, Clone)]
-pub(super) enum Call {
+pub(in crate::storage) enum Call {
     Create(PathBuf),
     SetLength(PathBuf, u64),
     Write(PathBuf, u64, Vec<u8>),
@@ -37,7 +37,7 @@ thread_local! {
 }
 
 /// Records a system call, if recording is on.
-pub(super) fn record(call: &Call) {
+pub(in crate::storage) fn record(call: &Call) {
     CALLS.with_borrow_mut(|recording| {
         if let Some(calls) = recording {
             calls.push(call.clone());
@@ -46,7 +46,7 @@ pub(super) fn record(call: &Call) {
 }
 
 /// Records a sync, and returns an error if syncs are set to fail.
-pub(super) fn sync(path: &Path) -> io::Result<()> {
+pub(in crate::storage) fn sync(path: &Path) -> io::Result<()> {
     if SYNCS_FAIL.get() {
         record(&Call::FailedSync(path.to_owned()));
         return Err(io::Error::other("the disk is not responding"));

@@ -16,7 +16,7 @@ use gossip_gloomers_simulator::workload::topology::Topology;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
-use super::{TestOptions, read};
+use crate::cli::options::{TestOptions, read};
 use crate::cli::{ReportingCommand, Subcommands, command};
 use crate::swarm::Swarm;
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::operations::{BEFORE_FIRST_OFFSET, CompletedOp, KEYS};
-use crate::check::differential::transitive_closure;
 use crate::check::kafka::LogAnomaly;
+use crate::check::tests::differential::transitive_closure;
 use crate::edn::Value;
 use crate::history::OpKind;
 

@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::row::{NONE, Support, Syscall, Trap};
-use super::table::TABLE;
+use super::super::row::{NONE, Support, Syscall, Trap};
+use super::super::table::TABLE;
 
 /// The line after which the page is generated.
 const MARK: &str = "<!-- The rest of this page is generated from src/tracer/ptrace/dispatch/syscalls/table.rs. -->\n";

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::check::differential::integers;
+use crate::check::tests::differential::integers;
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 

@@ -18,7 +18,7 @@ const KEYS: [i64; 2] = [0, 1];
 const VALUE_COUNT: i64 = 3;
 
 /// Two registers that may return stale values.
-pub(in super::super) struct Registers {
+pub(in crate::check) struct Registers {
     held: [Option<i64>; 2],
     mistake_rate: f64,
     /// The probability that an operation times out.
@@ -26,7 +26,7 @@ pub(in super::super) struct Registers {
 }
 
 /// Creates registers that misbehave with probability `mistake_rate`.
-pub(in super::super) const fn registers(mistake_rate: f64) -> Registers {
+pub(in crate::check) const fn registers(mistake_rate: f64) -> Registers {
     Registers { held: [None; 2], mistake_rate, timeout_rate: 0.1 }
 }
 
@@ -35,7 +35,7 @@ fn pair(key: i64, value: Value) -> Value {
 }
 
 /// Flattens an operation's value into its integers, starting with the key. A nil becomes `None`.
-pub(in super::super) fn numbers(value: &Value) -> Vec<Option<i64>> {
+pub(in crate::check) fn numbers(value: &Value) -> Vec<Option<i64>> {
     match value.items() {
         Some(items) => items.flat_map(|item| numbers(&item)).collect(),
         None => vec![value.as_int()],

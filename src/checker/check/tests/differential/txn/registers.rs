@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::database::{Datatype, KEYS, Seen, Txn};
 use super::graph::{Graph, RW, WR, WW};
 use super::naive::{AckedMop, Inference, OracleHistory};
-use crate::check::differential::transitive_closure;
+use crate::check::tests::differential::transitive_closure;
 
 /// Returns the transaction's external read of `key`: its first step on the key, if that step is a read.
 fn first_read(txn: &Txn, key: i64) -> Option<&Seen> {

@@ -1,9 +1,10 @@
 //! Tests that long histories with many clients or many timeouts are decided, with a short counterexample.
 
+use std::assert_matches;
+
 use chacha20::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::super::testing::run;
 use super::*;
 
 /// The value that a stale read returns. It is written once, a tenth of the way into the history.
@@ -132,7 +133,7 @@ fn correct_histories_with_many_clients_or_many_timeouts_are_linearizable() {
     for row in [(1_000, 20, 0.0), (1_000, 10, 0.1), (3_000, 5, 0.05), (5_000, 5, 0.05), (20_000, 5, 0.01)] {
         let (operations, clients, timeouts) = row;
         let outcome = outcome(&generate(operations, clients, timeouts, None));
-        assert!(matches!(outcome, KeyOutcome::Linearizable(_)), "{row:?}: {outcome:?}");
+        assert_matches!(outcome, KeyOutcome::Linearizable(_), "{row:?}");
     }
 }
 
@@ -155,7 +156,7 @@ fn timed_out_writes(count: usize) -> Vec<String> {
 #[test]
 fn timed_out_writes_do_not_count_as_open_operations() {
     let mut lines = timed_out_writes(search::MAX_OPEN + 2);
-    assert!(matches!(outcome(&lines), KeyOutcome::Linearizable(_)));
+    assert_matches!(outcome(&lines), KeyOutcome::Linearizable(_));
     lines.extend(["0 ok write [0 1000]", "0 ok write [0 1001]", "0 ok read [0 1000]"].map(String::from));
     let RegisterViolation { window, values, .. } = violation(&lines);
     assert_eq!(window[1..], ["0 write 1000   ├─┤", "0 write 1001       ├─┤", "0 read → 1000          ├─┤  ✗"]);

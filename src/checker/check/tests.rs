@@ -1,0 +1,3 @@
+//! Tests that concern every checker.
+
+pub(super) mod differential;

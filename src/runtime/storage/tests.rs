@@ -1,0 +1,3 @@
+//! Tests of the whole storage.
+
+pub(super) mod crashes;
