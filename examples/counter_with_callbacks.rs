@@ -1,7 +1,5 @@
 //! The algorithm of `counter_on_seq_kv` as a `Node`, with a callback for each step. The benchmarks compare the two.
 
-use std::convert::Infallible;
-
 use gossip_gloomers::kv::{self, CallError, IfMissing, SEQ_KV, Swap};
 use gossip_gloomers::node::{Node, NodeContext, Peer, ReplyTo, Response};
 use gossip_gloomers::outbox::Outbox;
@@ -31,7 +29,7 @@ struct Counter {
 
 impl Node for Counter {
     type Request<'a> = Request;
-    type Timer = Infallible;
+    type Timer = !;
     type Call = (ReplyTo, Step);
     type Options = ();
 

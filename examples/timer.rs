@@ -5,7 +5,6 @@
 //! $ cargo run --release -- test -w echo --bin target/release/examples/timer --node-count 1 --time-limit 5
 //! ```
 
-use std::convert::Infallible;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -32,7 +31,7 @@ struct Due;
 impl Node for DelayedEcho {
     type Request<'a> = Request<'a>;
     type Timer = Due;
-    type Call = Infallible;
+    type Call = !;
     type Options = ();
 
     fn start(_: &NodeContext<'_, ()>, _: &mut Outbox<Self>) -> Self {

@@ -3,7 +3,6 @@
 mod state;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::process::ExitCode;
 
 use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
@@ -33,8 +32,8 @@ requests! {
 
 impl Node for State {
     type Request<'a> = Request<'a>;
-    type Timer = Infallible;
-    type Call = Infallible;
+    type Timer = !;
+    type Call = !;
     type Options = ();
 
     fn start(_: &NodeContext<'_, ()>, _: &mut Outbox<Self>) -> Self {

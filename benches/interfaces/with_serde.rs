@@ -3,7 +3,6 @@
 mod serde_bodies;
 mod state;
 
-use std::convert::Infallible;
 use std::process::ExitCode;
 
 use gossip_gloomers::event_loop;
@@ -17,8 +16,8 @@ serde_bodies::declare!();
 
 impl Node for State {
     type Request<'a> = Serde<Request<&'a str>>;
-    type Timer = Infallible;
-    type Call = Infallible;
+    type Timer = !;
+    type Call = !;
     type Options = ();
 
     fn start(_: &NodeContext<'_, ()>, _: &mut Outbox<Self>) -> Self {

@@ -92,7 +92,7 @@ pub fn members_and_rest(text: &str) -> Result<(Members<'_>, &str), serde_json::E
 
 /// Returns whether `text` is an integer literal: `5`, but not `5.0` or `5e0`.
 pub fn is_integer(text: &str) -> bool {
-    let digits = text.strip_prefix('-').unwrap_or(text);
+    let digits = text.trim_prefix('-');
     !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
 }
 
@@ -196,7 +196,7 @@ fn parse_array(text: &str, depth: usize) -> Result<Value, serde_json::Error> {
 
 /// Parses an array such as `[1, 2, 3]`. Returns `None` if any element is not an integer.
 fn integers(text: &str) -> Option<Vec<i64>> {
-    let inner = text.strip_prefix('[')?.strip_suffix(']')?.trim();
+    let inner = text.strip_circumfix('[', ']')?.trim();
     if inner.is_empty() {
         return Some(Vec::new());
     }
@@ -204,7 +204,7 @@ fn integers(text: &str) -> Option<Vec<i64>> {
     let mut integers = Vec::new();
     for element in inner.split(',').map(str::trim) {
         // JSON forbids leading zeros, which `str::parse` would accept.
-        let digits = element.strip_prefix('-').unwrap_or(element);
+        let digits = element.trim_prefix('-');
         let is_zero_padded = digits.len() > 1 && digits.starts_with('0');
         if !is_integer(element) || is_zero_padded {
             return None;

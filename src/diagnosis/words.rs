@@ -92,7 +92,7 @@ impl Display for NodeList {
 pub fn node_list(selected: &[&str], cluster: &[String]) -> NodeList {
     let mut indices: Vec<_> = selected.iter().filter_map(|name| cluster.iter().position(|node| node == name)).collect();
     indices.sort_unstable();
-    let is_range = indices.windows(2).all(|pair| pair[0] + 1 == pair[1]);
+    let is_range = indices.array_windows().all(|&[one, next]| one + 1 == next);
     NodeList { names: indices.into_iter().map(|index| cluster[index].clone()).collect(), is_range }
 }
 

@@ -3,7 +3,6 @@
 use std::any::Any;
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeSet, HashMap};
-use std::convert::Infallible;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -138,7 +137,7 @@ impl Image {
 
     /// Returns `None` if the debug information is unreadable or has no compilation unit.
     fn parse_debug_info(&self) -> Option<DebugInfo> {
-        let Ok(sections) = gimli::DwarfSections::load(|id| Ok::<_, Infallible>(self.section(id)));
+        let Ok(sections) = gimli::DwarfSections::load(|id| Ok::<_, !>(self.section(id)));
         let dwarf = sections.borrow(Section::clone);
         let has_units = matches!(dwarf.units().next(), Ok(Some(_)));
         if !has_units {

@@ -29,7 +29,7 @@ pub(crate) struct Python {
 /// Returns the version in the name of an interpreter's executable or library, such as `libpython3.12.so.1.0`.
 pub(crate) fn version(mapping: &Mapping) -> Option<&str> {
     let name = mapping.file_name();
-    let version = name.strip_prefix("lib").unwrap_or(name).strip_prefix("python")?;
+    let version = name.trim_prefix("lib").strip_prefix("python")?;
     version.split(".so").next().filter(|version| version.contains('.'))
 }
 

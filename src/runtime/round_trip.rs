@@ -112,7 +112,7 @@ mod tests {
         let mut round_trip = RoundTrip::default();
         round_trip.on_sample(Duration::ZERO, Time::ZERO);
         assert_eq!(round_trip.timeout(), MIN_TIMEOUT);
-        (0..100).for_each(|_| round_trip.on_sample(Duration::from_secs(60), Time::from_millis(60_000)));
+        (0..100).for_each(|_| round_trip.on_sample(Duration::from_mins(1), Time::from_millis(60_000)));
         assert_eq!(round_trip.timeout(), MIN_TIMEOUT);
     }
 

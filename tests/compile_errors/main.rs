@@ -13,7 +13,7 @@ const COMPILER: &str = "rustc 1.100.";
 fn incorrect_nodes_get_helpful_compile_errors() {
     let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
     let version = Command::new(rustc).arg("--version").output().expect("a compiler runs");
-    let version = String::from_utf8_lossy(&version.stdout).into_owned();
+    let version = String::from_utf8_lossy_owned(version.stdout);
     if !version.starts_with(COMPILER) {
         test_support::skip::skip("the compile error tests", &COMPILER.trim_end_matches('.').replace(' ', "-"));
         return;

@@ -11,7 +11,7 @@ use broken::{EXIT_STATUS, GARBAGE, GOOD_REQUESTS, LAST_GARBAGE_LINE, WITNESS_VAR
 
 /// Maximum lifetime of a process that deliberately does not exit, so that a failed test does not leak it for long. It
 /// is longer than a test waits for an exit.
-const MAX_LIFETIME: Duration = Duration::from_secs(300);
+const MAX_LIFETIME: Duration = Duration::from_mins(5);
 
 /// A line from the workbench, which writes compact JSON.
 struct Request(String);

@@ -65,8 +65,8 @@ impl AsyncNode for Echo {
 
 impl Node for Echo {
     type Request<'a> = Request;
-    type Timer = std::convert::Infallible;
-    type Call = std::convert::Infallible;
+    type Timer = !;
+    type Call = !;
     type Options = ();
 
     fn start(_: &NodeContext<'_, ()>, _: &mut Outbox<Self>) -> Self {

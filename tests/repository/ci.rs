@@ -14,7 +14,7 @@ fn run(lines: &str, may_lack: &str) -> (bool, String) {
     let mut check = tools::command(folder.join("check"));
     check.arg(std::env::current_exe().expect("locate the test binary")).current_dir(&root);
     let output = check.env("MAY_LACK", may_lack).output().expect("run the script");
-    (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
+    (output.status.success(), String::from_utf8_lossy_owned(output.stdout))
 }
 
 #[test]

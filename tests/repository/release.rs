@@ -82,7 +82,7 @@ impl Checkout {
         let mut python = tools::command("python3");
         python.arg("-S").arg(self.path("packaging/publish")).args([registry, tag]);
         let output = python.env("PATH", tools::path_with(&self.path("bin"))).output().expect("Python starts");
-        if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
+        if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy_owned(output.stderr)) }
     }
 
     /// Returns the build that the files of the GitHub release come from. Panics if they are incomplete or mixed.

@@ -61,7 +61,7 @@ fn build() -> Result<(), String> {
 
     let output = cargo.output().map_err(|error| error.to_string())?;
     if !output.status.success() {
-        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+        return Err(String::from_utf8_lossy_owned(output.stderr));
     }
     Ok(())
 }

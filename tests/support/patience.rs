@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// How long a test waits for any event before it reports a hang.
-pub const HANG_LIMIT: Duration = Duration::from_secs(120);
+pub const HANG_LIMIT: Duration = Duration::from_mins(2);
 
 /// The factors by which [`with_slack`] stretches time. With the last one, a test of two seconds takes about as long as
 /// [`HANG_LIMIT`].

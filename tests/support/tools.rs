@@ -103,7 +103,7 @@ pub fn probe(line: &str) -> Option<String> {
     static ANSWERS: Mutex<BTreeMap<String, Option<String>>> = Mutex::new(BTreeMap::new());
     let ask = || {
         let output = command("/bin/sh").args(["-c", line]).output().ok().filter(|output| output.status.success())?;
-        Some(String::from_utf8_lossy(&output.stdout).into_owned())
+        Some(String::from_utf8_lossy_owned(output.stdout))
     };
     ANSWERS.lock().unwrap_or_else(PoisonError::into_inner).entry(line.to_owned()).or_insert_with(ask).clone()
 }

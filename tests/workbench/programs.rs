@@ -376,7 +376,7 @@ fn a_spinning_thread_does_not_starve_a_thread_that_it_woke() {
 fn a_call_that_blocks_in_real_time_stalls_only_its_node_and_is_reported() {
     let Some(folder) = shared_folder() else { return };
     let file = tempfile::NamedTempFile::new_in(&folder).expect("create a temporary file");
-    rustix::fs::flock(&file, rustix::fs::FlockOperation::LockExclusive).expect("lock the file");
+    file.as_file().lock().expect("lock the file");
     let Some(run) = run_trouble("locks", &[file.path()]) else { return };
     assert_eq!(run.status, 255);
     let expected = "is blocked in flock, which takes real time; run without --virtual-time";
@@ -417,7 +417,7 @@ fn a_system_that_forbids_tracing_is_reported() {
         command.args(["test", "--quiet", "--virtual-time"]);
         command.args(ECHO.split(' ')).arg("--bin").arg(&echo).current_dir(folder.path());
         let output = command.output().expect("run the program");
-        (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+        (output.status.code(), String::from_utf8_lossy_owned(output.stdout))
     };
     for call in [libc::SYS_ptrace, libc::SYS_seccomp, libc::SYS_pidfd_getfd, libc::SYS_pidfd_open] {
         let (status, stdout) = run_without(call);

@@ -4,7 +4,6 @@
 //! whole batch of replies, and their times include parsing that request.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::hint::black_box;
 
 use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
@@ -59,8 +58,8 @@ struct Repeater {
 
 impl Node for Repeater {
     type Request<'a> = Serde<()>;
-    type Timer = Infallible;
-    type Call = Infallible;
+    type Timer = !;
+    type Call = !;
     type Options = ();
 
     fn start(_: &NodeContext<'_, ()>, _: &mut Outbox<Self>) -> Self {

@@ -19,7 +19,7 @@ impl Value {
     /// Formats the value as the key of a JSON object.
     fn json_key(&self) -> String {
         if let Self::Keyword(name) = self {
-            return name.strip_suffix('?').unwrap_or(name).to_owned();
+            return name.trim_suffix('?').to_owned();
         }
         if let Self::Str(text) | Self::Symbol(text) = self { text.to_string() } else { self.to_string() }
     }

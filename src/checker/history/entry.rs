@@ -202,9 +202,8 @@ fn error_column(after_value: &str, kind: OpKind) -> Result<Option<Value>, &'stat
 /// Returns whether the text contains the start of a `history.txt` line: a process ID, a type and a function.
 fn has_operation(text: &str) -> bool {
     let words: Vec<_> = text.split_whitespace().collect();
-    words.windows(3).any(|window| match *window {
-        [process, ":invoke" | ":ok" | ":fail" | ":info", f] => process.parse::<u64>().is_ok() && f.starts_with(':'),
-        _ => false,
+    words.array_windows().any(|&[process, kind, f]| {
+        matches!(kind, ":invoke" | ":ok" | ":fail" | ":info") && process.parse::<u64>().is_ok() && f.starts_with(':')
     })
 }
 

@@ -112,10 +112,10 @@ fn text_record(line: &str) -> Option<JepsenRecord<'_>> {
     let mut rest = line;
     while line.len() - rest.len() < MAX_PREFIX_BYTES {
         let (word, after) = rest.trim_start().split_once(char::is_whitespace)?;
-        let logger = word.strip_suffix(':').unwrap_or(word);
+        let logger = word.trim_suffix(':');
         if OPERATION_LOGGERS.contains(&logger) || logger == CRASH_LOGGER || logger == TEST_LOGGER {
             let message = after.trim_start();
-            return Some(JepsenRecord { logger, message: message.strip_prefix("- ").unwrap_or(message) });
+            return Some(JepsenRecord { logger, message: message.trim_prefix("- ") });
         }
 
         // A value, or the message of another logger, may quote a record.

@@ -1,5 +1,6 @@
 //! Writes histories in the formats of `history.edn` and `history.txt`.
 
+use std::fmt::NumBuffer;
 use std::io::{self, Write};
 
 use super::{History, Op, OpKind, Process};
@@ -186,12 +187,12 @@ impl FormattedLists {
 
 /// Appends the elements of a list from index `start` on. A space precedes each element except the list's first.
 pub(super) fn write_elements(list: &Ints, start: usize, out: &mut String) {
-    let mut digits = itoa::Buffer::new();
+    let mut digits = NumBuffer::new();
     for (index, element) in (start..).zip(list.iter_from(start)) {
         if index > 0 {
             out.push(' ');
         }
-        out.push_str(digits.format(element));
+        out.push_str(element.format_into(&mut digits));
     }
 }
 

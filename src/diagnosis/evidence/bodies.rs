@@ -204,7 +204,7 @@ impl<'a> ItemLookup<'a> {
 
 /// Returns whether a body may contain the value. This cheap prefilter allows for strings that are escaped differently.
 fn mentions(body: &str, value: &str) -> bool {
-    match value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+    match value.strip_circumfix('"', '"') {
         Some(string) => body.contains(string) || body.contains('\\'),
         None => body.contains(value),
     }

@@ -1,6 +1,7 @@
 //! Visits the numbers, strings and member names in a message body, each with its path and the keys around it.
 
 use std::fmt::Arguments;
+use std::fmt::NumBuffer;
 
 use gossip_gloomers_checker::edn::Ints;
 use gossip_gloomers_checker::json;
@@ -200,7 +201,7 @@ impl Walk<'_> {
         let element_path = format!("{path}[]");
         let element_role = role.and_then(|role| role.of_element(0));
         long_list.iter().for_each(|element| {
-            self.visit_scalar(&element_path, itoa::Buffer::new().format(element), element_role, None);
+            self.visit_scalar(&element_path, element.format_into(&mut NumBuffer::new()), element_role, None);
         });
     }
 

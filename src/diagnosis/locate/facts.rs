@@ -102,6 +102,6 @@ impl ReportSearch {
 
 /// Appends a piece of a line without its newline, and drops the bytes that would take the line past `MAX_LINE_BYTES`.
 fn append_truncated(line: &mut Vec<u8>, piece: &[u8]) {
-    let text = piece.strip_suffix(b"\n").unwrap_or(piece);
+    let text = piece.trim_suffix(b"\n");
     line.extend(text.iter().take(MAX_LINE_BYTES - line.len()));
 }

@@ -150,7 +150,7 @@ fn short_name(function: &str) -> String {
         return truncate_chars(&format!("{owner}::{method}"), MAX_FUNCTION_CHARS);
     }
     let name = function.rsplit_once('/').map_or(function, |(_, name)| name);
-    truncate_chars(name.strip_prefix("main.").unwrap_or(name), MAX_FUNCTION_CHARS)
+    truncate_chars(name.trim_prefix("main."), MAX_FUNCTION_CHARS)
 }
 
 /// Reads a source file, unless it has changed since the program was `compiled`, so that its lines may have moved.

@@ -43,7 +43,7 @@ mod tests {
     /// Returns the elements that remain of 0 to 99, and the number of removals that were tried.
     fn minimize(needed: &[usize], max_parts: usize) -> (Vec<usize>, usize) {
         let (mut list, mut tries) = ((0..100).collect::<Vec<_>>(), 0);
-        let Ok(()) = ddmin::<std::convert::Infallible>(list.len(), max_parts, |mut ranges| {
+        let Ok(()) = ddmin::<!>(list.len(), max_parts, |mut ranges| {
             let is_needless = |range: &Range<usize>| !list[range.clone()].iter().any(|it| needed.contains(it));
             let found = ranges.iter().position(is_needless);
             tries += found.map_or(ranges.len(), |index| index + 1);

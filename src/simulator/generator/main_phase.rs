@@ -325,7 +325,7 @@ mod tests {
     }
 
     fn gaps_ms(times: &[Time]) -> Vec<f64> {
-        times.windows(2).map(|pair| pair[1].since(pair[0]).as_secs_f64() * 1e3).collect()
+        times.array_windows().map(|&[one, next]| next.since(one).as_secs_f64() * 1e3).collect()
     }
 
     #[test]

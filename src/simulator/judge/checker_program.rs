@@ -17,7 +17,7 @@ use crate::cluster::crash_output::cause;
 use crate::cluster::processes::filter::{self, FilterError, Filtered};
 
 /// The time limit if the budget counts steps, which a program does not have. It is the default of `--check-timeout`.
-const DEFAULT_TIME_LIMIT: Duration = Duration::from_secs(60);
+const DEFAULT_TIME_LIMIT: Duration = Duration::from_mins(1);
 
 /// The maximum length of an anomaly's name, in characters. The name is the label of a line in reports.
 const MAX_NAME: usize = 60;

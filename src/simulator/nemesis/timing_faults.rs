@@ -87,6 +87,8 @@ pub fn skew_value(skew: Skew) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use rand::SeedableRng as _;
 
     use super::*;
@@ -99,7 +101,7 @@ mod tests {
             assert_eq!(lags.iter().map(|(victim, _)| *victim).collect::<Vec<_>>(), [1, 3]);
             assert!(lags.iter().all(|(_, lag)| (10..=500).contains(&lag.as_millis())), "{lags:?}");
             let jumps = jumps_back(vec![2], &mut rng);
-            assert!(matches!(jumps[..], [(2, back)] if (10..=3_600_000).contains(&back.as_millis())), "{jumps:?}");
+            assert_matches!(jumps[..], [(2, back)] if (10..=3_600_000).contains(&back.as_millis()));
             let skews = skews(vec![0, 2], 50_000, &mut rng);
             assert!(skews.iter().all(|(_, skew)| *skew != Skew::default()), "{skews:?}");
             assert!(skews.iter().all(|(_, skew)| skew.faster_ppm.abs() <= 50_000), "{skews:?}");
@@ -110,7 +112,7 @@ mod tests {
     #[test]
     fn history_values_include_their_units() {
         assert_eq!(lag_value(Duration::from_millis(120)).to_string(), "{:late-ms 120}");
-        let skew = Skew { faster_ppm: -200, ahead: Duration::from_secs(60) };
+        let skew = Skew { faster_ppm: -200, ahead: Duration::from_mins(1) };
         assert_eq!(skew_value(skew).to_string(), "{:faster-ppm -200, :ahead-s 60}");
     }
 }

@@ -92,7 +92,7 @@ impl EmbeddedList {
 
     /// Returns the elements if `part`, a slice of the shortened body `text`, is the placeholder for this list.
     pub fn list_at(&self, text: &str, part: &str) -> Option<&Ints> {
-        let is_placeholder = part == EMPTY && offset_in(text, part) == Some(self.at);
+        let is_placeholder = part == EMPTY && text.substr_range(part).is_some_and(|range| range.start == self.at);
         if is_placeholder { Some(&self.list) } else { None }
     }
 }
@@ -103,12 +103,6 @@ const EMPTY: &str = "[]";
 /// Replaces the list of `length` bytes at the offset `at` with an empty one.
 fn with_empty_list(text: &str, at: usize, length: usize) -> String {
     [&text[..at], EMPTY, &text[at + length..]].concat()
-}
-
-/// Returns the byte offset of `part` if it is a slice of `text`.
-fn offset_in(text: &str, part: &str) -> Option<usize> {
-    let at = part.as_ptr().addr().checked_sub(text.as_ptr().addr())?;
-    if at + part.len() <= text.len() { Some(at) } else { None }
 }
 
 /// The reason why a line is invalid and mutes the node that printed it. Quoted text is shortened and escaped.
@@ -189,14 +183,13 @@ fn parse_around_list<'a>(line: &'a str, lists: &mut ListCache) -> Option<Envelop
     let Envelope { src, dest, body: short_body, rest, .. } = parse(&short_line).ok()?;
 
     // The two lines are equal up to the list, so a body that contains it starts at the same offset in both.
-    let body_start = offset_in(&short_line, short_body)?;
-    let is_in_body = (body_start..body_start + short_body.len()).contains(&list_start);
-    if !rest.is_empty() || !is_in_body {
+    let body_range = short_line.substr_range(short_body)?;
+    if !rest.is_empty() || !body_range.contains(&list_start) {
         return None;
     }
 
     // The brackets may also have stood in a string or in a nested object.
-    let array = EmbeddedList { at: list_start - body_start, length, list };
+    let array = EmbeddedList { at: list_start - body_range.start, length, list };
     let members = json::members(short_body).ok()?;
     let is_field = members.iter().any(|(_, value)| array.list_at(short_body, value.get()).is_some());
     if !is_field {
@@ -206,7 +199,7 @@ fn parse_around_list<'a>(line: &'a str, lists: &mut ListCache) -> Option<Envelop
     Some(Envelope {
         src: Cow::Owned(src.into_owned()),
         dest: Cow::Owned(dest.into_owned()),
-        body: &line[body_start..body_start + array.original_length(short_body)],
+        body: &line[body_range.start..body_range.start + array.original_length(short_body)],
         array: Some(array),
         rest: "",
     })
@@ -269,7 +262,7 @@ fn not_json(error: &serde_json::Error) -> BadLine {
 /// Returns the contents of a JSON string, which are copied only if they have an escape sequence.
 pub(super) fn string(value: &RawValue) -> Option<Cow<'_, str>> {
     let text = value.get();
-    let inner = text.strip_prefix('"')?.strip_suffix('"')?;
+    let inner = text.strip_circumfix('"', '"')?;
     if inner.contains('\\') { serde_json::from_str(text).ok().map(Cow::Owned) } else { Some(Cow::Borrowed(inner)) }
 }
 
@@ -279,6 +272,8 @@ pub const MAX_LINE_BYTES: usize = 64 << 20;
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn fault(line: &str) -> BadLine {
@@ -325,7 +320,7 @@ mod tests {
 
     #[test]
     fn each_invalid_line_is_rejected_with_the_right_reason() {
-        assert!(matches!(fault("thread main panicked"), BadLine::NotJson(_)));
+        assert_matches!(fault("thread main panicked"), BadLine::NotJson(_));
         for line in [r#"{"src":"n1","#, "{", "[1,", "\"a"] {
             assert_eq!(fault(line), BadLine::Unfinished, "{line}");
         }

@@ -33,7 +33,7 @@ impl LineSplitter {
         // The previous call may have ended in the middle of `\r\n`.
         if self.after_return && !bytes.is_empty() {
             self.after_return = false;
-            bytes = bytes.strip_prefix(b"\n").unwrap_or(bytes);
+            bytes = bytes.trim_prefix(b"\n");
         }
 
         while let Some(end) = memchr::memchr2(b'\n', b'\r', bytes) {
@@ -44,7 +44,7 @@ impl LineSplitter {
             if ends_with_return {
                 // A `\n` that follows is part of the same terminator, even if it comes with the next call.
                 self.after_return = bytes.is_empty();
-                bytes = bytes.strip_prefix(b"\n").unwrap_or(bytes);
+                bytes = bytes.trim_prefix(b"\n");
             }
         }
 

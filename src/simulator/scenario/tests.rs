@@ -1,5 +1,7 @@
 //! Tests for scenario parsing and its error messages.
 
+use std::assert_matches;
+
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::time::Duration;
 use rand::SeedableRng as _;
@@ -218,18 +220,18 @@ fn a_file_without_steps_or_with_a_step_that_is_not_read_is_refused() {
     let step = |header: &str| format!("{header}\nat = '1s'\ndo = 'heal'\n");
     for header in ["[[steps]]", "[[Step]]", "[steps.first]", ""] {
         for other in [String::new(), step("[[step]]")] {
-            assert!(matches!(error(&(step(header) + &other)), ScenarioError::UnreadStep { .. }), "{header}");
+            assert_matches!(error(&(step(header) + &other)), ScenarioError::UnreadStep { .. }, "{header}");
         }
     }
     for text in ["", "version = 2", "step = []", "# gloomers test\n"] {
         assert_eq!(error(text), ScenarioError::NoSteps);
     }
-    assert!(matches!(error("workload = 'echo'"), ScenarioError::UnknownKey { .. }));
+    assert_matches!(error("workload = 'echo'"), ScenarioError::UnknownKey { .. });
     assert!(Scenario::parse("[plan]", &nodes()).is_ok());
-    assert!(matches!(
+    assert_matches!(
         Scenario::parse("# cause: no fault is needed\n", &nodes()),
         Ok(ParsedScenario { warning: Some(_), .. })
-    ));
+    );
 }
 
 #[test]

@@ -9,7 +9,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// The bounds of the retransmission timeout (`TCP_RTO_MIN` and `TCP_RTO_MAX`).
 const MIN_RTO: Duration = Duration::from_millis(200);
-const MAX_RTO: Duration = Duration::from_secs(120);
+const MAX_RTO: Duration = Duration::from_mins(2);
 /// The maximum number of retransmissions before the connection fails (`tcp_retries2`). Together they take about 15
 /// minutes.
 const MAX_RETRIES: u32 = 15;

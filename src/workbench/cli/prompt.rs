@@ -185,7 +185,7 @@ fn prompt_for_line(moment: &TestSnapshot, input: &mut dyn BufRead, out: &mut dyn
             writeln!(out).ok();
             None
         }
-        Ok(_) => Some(String::from_utf8_lossy(&line).into_owned()),
+        Ok(_) => Some(String::from_utf8_lossy_owned(line)),
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) fn gloomers(line: &str, store: &Path) -> (u8, String) {
         }
         Err(rejection) => reject(&rejection, &mut output),
     };
-    (status.expect("writing to memory cannot fail"), String::from_utf8_lossy(&out).into_owned())
+    (status.expect("writing to memory cannot fail"), String::from_utf8_lossy_owned(out))
 }
 
 /// Returns the arguments of each `gloomers` command in the code blocks of a Markdown document.

@@ -8,8 +8,6 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use gossip_gloomers_simulator::cluster::shutdown;
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::retry_on_intr;
 
 /// The number of symbolic links after which Linux gives up on a path.
 const MAX_LINKS: usize = 40;
@@ -49,7 +47,7 @@ pub(super) fn write_requested(file: Option<&Path>, write: impl FnOnce(&Path) -> 
 /// Waits for an exclusive lock, which lasts until `file` is closed.
 pub(super) fn lock_if_supported(file: &File) {
     // A file system without locks is still safe for one process at a time.
-    retry_on_intr(|| flock(file, FlockOperation::LockExclusive)).ok();
+    while file.lock().is_err_and(|error| error.kind() == io::ErrorKind::Interrupted) {}
 }
 
 /// Writes an entry in place of the caller's earlier `draft`, or at the end if `draft` is empty or not in the file. The

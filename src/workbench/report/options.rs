@@ -50,7 +50,7 @@ impl Default for ReportOptions {
             json_file: None,
             junit: None,
             markdown: None,
-            check_timeout: Duration::from_secs(60),
+            check_timeout: Duration::from_mins(1),
             run_path: RunPath::Latest,
             store: None,
             is_seed_random: false,

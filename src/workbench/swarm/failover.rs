@@ -21,7 +21,7 @@ const NODES: usize = 3;
 /// The maximum number of nodes that are paused, one in each run.
 const MAX_VICTIMS: usize = 7;
 /// The longest wait for the first writes, and for a failover.
-const MAX_WAIT: Duration = Duration::from_secs(60);
+const MAX_WAIT: Duration = Duration::from_mins(1);
 /// A run is given up after this much work, which is about ten seconds of CPU time.
 const MAX_WORK: u64 = 10_000_000;
 

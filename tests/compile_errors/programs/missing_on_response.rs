@@ -1,6 +1,5 @@
 //! A node makes calls but does not handle their responses.
 
-use std::convert::Infallible;
 use std::process::ExitCode;
 
 use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
@@ -19,7 +18,7 @@ struct Forgetful;
 
 impl Node for Forgetful {
     type Request<'a> = Request<'a>;
-    type Timer = Infallible;
+    type Timer = !;
     type Call = ReplyTo;
     type Options = ();
 

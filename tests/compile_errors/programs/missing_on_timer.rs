@@ -1,6 +1,5 @@
 //! A node has a timer but does not handle it.
 
-use std::convert::Infallible;
 use std::process::ExitCode;
 
 use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
@@ -20,7 +19,7 @@ struct Forgetful;
 impl Node for Forgetful {
     type Request<'a> = Request<'a>;
     type Timer = ();
-    type Call = Infallible;
+    type Call = !;
     type Options = ();
 
     fn start(_: &NodeContext<'_, ()>, _: &mut Outbox<Self>) -> Self {

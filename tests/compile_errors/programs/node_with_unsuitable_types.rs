@@ -11,7 +11,7 @@ struct Kafka;
 
 impl Node for Kafka {
     type Request<'a> = Request;
-    type Timer = std::convert::Infallible;
+    type Timer = !;
     type Call = (ReplyTo, String);
     type Options = ();
 

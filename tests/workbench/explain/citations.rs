@@ -18,7 +18,7 @@ fn numbers(text: &str, noun: &str) -> Vec<u64> {
 
 /// Returns the numbers of the list that starts the text after a noun.
 fn leading_numbers(after_noun: &str) -> Vec<u64> {
-    let list = after_noun.strip_prefix('s').unwrap_or(after_noun).trim_start_matches(' ');
+    let list = after_noun.trim_prefix('s').trim_start_matches(' ');
 
     let mut found = Vec::new();
     for word in list.split_terminator(' ') {

@@ -1,5 +1,7 @@
 //! Tests `gloomers trace` and the trace of a report on real programs.
 
+use std::assert_matches;
+
 use test_support::prose::collapse_whitespace;
 use test_support::run::Outcome;
 
@@ -94,7 +96,7 @@ fn a_stale_read_of_the_value_that_created_a_key_is_marked_and_gets_its_hint() {
     let steps = [("1s", r#"invoke n0 {"type":"add","delta":2}"#), ("1s", "stale n1 > seq-kv read by 1")];
     let run = Run::of_plan("counter_creates.py", "-w g-counter --node-count 2", &steps);
     let stale: Vec<_> = checked_marks(&run.printed).into_iter().filter(|row| row.contains("STALE")).collect();
-    assert!(matches!(stale[..], [row] if row.contains("seq-kv -> n1")), "{}", run.printed);
+    assert_matches!(stale[..], [row] if row.contains("seq-kv -> n1"), "{}", run.printed);
     let explanation = &run.explanations(&[])[0];
     assert_eq!(hints(explanation), ["stale-reads"]);
     Oracle::of(&run).check(explanation);

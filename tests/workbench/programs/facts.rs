@@ -161,7 +161,7 @@ fn a_step_hits_the_nodes_that_have_its_role_at_that_time_or_is_noted() {
         &[note, "1 fact was checked: 1 × leader"],
     );
     let plan = folder.read("plan.toml");
-    let faults: Vec<_> = plan.lines().filter_map(|line| line.strip_prefix("do = \"")?.strip_suffix('"')).collect();
+    let faults: Vec<_> = plan.lines().filter_map(|line| line.strip_circumfix("do = \"", '"')).collect();
     assert_eq!(faults, ["cut n0 n2 | n1", "kill n1", "start", "pause n0 n2", "resume"]);
 }
 

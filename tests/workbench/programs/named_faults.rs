@@ -1,5 +1,6 @@
 //! Tests the faults that occur only on request: damaged files, faults of client programs, and servers that leave.
 
+use std::assert_matches;
 use std::fmt::Write as _;
 
 use test_support::executables;
@@ -93,7 +94,7 @@ fn a_cut_drops_the_messages_of_only_its_client_and_spares_the_services() {
         let run = run_plan(&folder, "-w g-set --client-arg set", &steps);
         assert_reports(&run, 0, &["(1 message)"]);
         let failed: Vec<_> = run.history.lines().filter(|line| line.contains("did not reply")).collect();
-        assert!(matches!(failed[..], [line] if line.contains(":process 0,")), "{cut}: {}", run.history);
+        assert_matches!(failed[..], [line] if line.contains(":process 0,"), "{cut}: {}", run.history);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests that the results of a run that ended early have the keys of a whole run.
 
+use std::assert_matches;
 use std::fs;
 
 use gossip_gloomers::simulation::Workload;
@@ -53,7 +54,7 @@ fn an_early_end_keeps_every_key_in_every_workload() {
 
         assert_ends(&folder, "explain store/latest", 0, "muted");
         let Outcome { status, text: output, .. } = run(folder.path(), "gloomers check store/latest --json");
-        assert!(matches!(status, 1 | 2), "{output}");
+        assert_matches!(status, 1 | 2, "{output}");
         for key in whole["workload"].as_object().expect("a report is a map").keys() {
             assert!(output.contains(key), "{key}: {output}");
         }

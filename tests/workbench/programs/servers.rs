@@ -1,5 +1,6 @@
 //! Tests Postgres and NATS through their adapters in `examples/systems`. `.ci/thorough servers` runs these tests.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -142,7 +143,7 @@ fn assert_sealed(adapter: &Path, options: &str, arguments: &[&Path]) {
         command.args(options.split_whitespace()).arg("--bin").arg(adapter).arg("--").args(arguments);
         let Outcome { status, stdout, .. } = Outcome::of(&mut command);
         // The verdict does not matter here, as long as there is one.
-        assert!(matches!(status, 0 | 1), "seed {seed}: {stdout}");
+        assert_matches!(status, 0 | 1, "seed {seed}: {stdout}");
         assert!(mentions(&stdout, "a second run was identical, byte for byte"), "seed {seed}: {stdout}");
         assert!(!mentions(&stdout, "depended on real time"), "seed {seed}: {stdout}");
     };

@@ -1,5 +1,6 @@
 //! Tests when the test kit runs a simulation a second time, and what it reports about that run.
 
+use std::assert_matches;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -90,7 +91,7 @@ fn run_on_never_runs_again_and_refuses_the_check() {
     let run_on = |it: &Simulation| it.run_on(&mut it.cluster()?, Workload::Echo, &mut Unwatched);
     let text = run_on(&simulation).expect("a valid configuration").to_string();
     assert!(runs() == 1 && !text.contains("second run"), "{text}");
-    assert!(matches!(run_on(&simulation.check_determinism(true)), Err(TestError::InvalidConfig(_))));
+    assert_matches!(run_on(&simulation.check_determinism(true)), Err(TestError::InvalidConfig(_)));
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! Tests the facts and roles that Rust nodes report, in the test kit and as processes.
 
-use std::convert::Infallible;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -23,8 +22,8 @@ struct Counting(usize);
 
 impl Node for Counting {
     type Request<'a> = Request<'a>;
-    type Timer = Infallible;
-    type Call = Infallible;
+    type Timer = !;
+    type Call = !;
     type Options = ();
 
     const STORES: bool = true;

@@ -1,5 +1,6 @@
 //! Tests the faults and the delivery that the test kit's builder takes, and those that it refuses.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use gossip_gloomers::nodes::Broadcast;
@@ -23,7 +24,7 @@ fn faults_of_clocks_and_disks_start_after_the_warm_up() {
 #[test]
 fn a_disk_fault_for_nodes_without_disks_is_refused() {
     let result = Simulation::of::<Broadcast>().faults(&FAULTS, SECOND).run(Workload::Broadcast);
-    assert!(matches!(result, Err(TestError::InvalidConfig(why)) if why.contains("of_durable")));
+    assert_matches!(result, Err(TestError::InvalidConfig(why)) if why.contains("of_durable"));
 }
 
 #[test]

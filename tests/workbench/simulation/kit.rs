@@ -1,7 +1,7 @@
 //! Tests the `Simulation` API with user-defined nodes and with invalid configurations.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 
 use gossip_gloomers::node::{Node, NodeContext, Options, ReplyTo};
 use gossip_gloomers::nodes::Broadcast;
@@ -43,8 +43,8 @@ impl Options for Arguments {
 
 impl Node for OffByOne {
     type Request<'a> = Request<'a>;
-    type Timer = Infallible;
-    type Call = Infallible;
+    type Timer = !;
+    type Call = !;
     type Options = Arguments;
 
     fn start(context: &NodeContext<'_, Arguments>, _: &mut Outbox<Self>) -> Self {
@@ -137,7 +137,7 @@ fn invalid_configurations_are_rejected_with_a_reason() {
         assert!(failure.to_string().contains(expected), "{simulation:?}: {failure}");
     }
     let failure = base.nodes(2).concurrency(3).run(Workload::LinKv).expect_err("3 is not a multiple of 4");
-    assert!(matches!(failure, TestError::InvalidConfig(_)), "{failure}");
+    assert_matches!(failure, TestError::InvalidConfig(_));
 }
 
 requests! {
@@ -153,8 +153,8 @@ struct Unreplicated(BTreeMap<Vec<u8>, Vec<u8>>);
 
 impl Node for Unreplicated {
     type Request<'a> = TxnRequest<'a>;
-    type Timer = Infallible;
-    type Call = Infallible;
+    type Timer = !;
+    type Call = !;
     type Options = ();
 
     fn start(_: &NodeContext<'_, ()>, _: &mut Outbox<Self>) -> Self {

@@ -1,5 +1,7 @@
 //! Tests of the queue checker's verdicts and explanations.
 
+use std::assert_matches;
+
 use super::*;
 use crate::check::testing::{lines_of, run, summary};
 
@@ -121,7 +123,7 @@ fn lists_that_may_have_another_meaning_are_refused() {
     ];
     for (lines, expected) in cases {
         let error = check(&run(lines), &[]).expect_err(expected);
-        assert!(matches!(&error, CheckError::Ambiguous(why) if why.contains(expected)), "{error}");
+        assert_matches!(&error, CheckError::Ambiguous(why) if why.contains(expected));
     }
 }
 

@@ -166,7 +166,7 @@ fn smallest_with_nonadjacent_rw(graph: &Graph, allowed: impl Fn(&Edge) -> bool) 
 }
 
 fn labels_of(graph: &Graph, cycle: &[u32]) -> Vec<u8> {
-    let labels = cycle.windows(2).map(|pair| graph.edge(pair[0], pair[1]).expect("a cycle follows edges").label);
+    let labels = cycle.array_windows().map(|&[from, to]| graph.edge(from, to).expect("a cycle follows edges").label);
     labels.collect()
 }
 
@@ -287,7 +287,7 @@ impl<'a> ClassSearch<'a> {
 fn is_simple(cycle: &[u32]) -> bool {
     let mut visited = cycle[1..].to_vec();
     visited.sort_unstable();
-    visited.windows(2).all(|pair| pair[0] != pair[1])
+    visited.array_windows().all(|[one, next]| one != next)
 }
 
 #[cfg(test)]

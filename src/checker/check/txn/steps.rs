@@ -97,7 +97,7 @@ fn take_unchecked<'a>(checked: &mut &'a [u32], seen: &'a [u32]) -> &'a [u32] {
     if checked.starts_with(seen) {
         return &[];
     }
-    let unchecked = seen.strip_prefix(*checked).unwrap_or(seen);
+    let unchecked = seen.trim_prefix(*checked);
     *checked = seen;
     unchecked
 }

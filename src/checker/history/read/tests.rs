@@ -1,5 +1,7 @@
 //! Tests of reading histories in every format, and of the limits on their size.
 
+use std::assert_matches;
+
 use super::*;
 use crate::history::Process;
 
@@ -137,7 +139,7 @@ fn every_kind_of_endless_input_is_refused() {
     for text in ["0 :invoke :read nil\n", "{:type :invoke,\n:process 0, :f :read}\n"] {
         assert_eq!(excess(text), Excess::Entries(SMALL.entries), "{text:?}");
     }
-    assert!(matches!(excess("{:value\n"), Excess::Entry(..)));
+    assert_matches!(excess("{:value\n"), Excess::Entry(..));
 }
 
 #[test]

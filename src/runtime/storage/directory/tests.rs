@@ -1,5 +1,6 @@
 //! Checks that exactly the committed data is recovered, no matter how the process stops.
 
+use std::assert_matches;
 use std::os::unix::fs::FileExt as _;
 
 use proptest::prelude::*;
@@ -106,9 +107,9 @@ fn only_a_batch_beyond_the_limit_is_refused_as_too_large() {
 
     let records = vec![0; MAX_BATCH + 1];
     let at_limit = storage.append_batch(&records[..MAX_BATCH]);
-    assert!(matches!(at_limit, Err(StorageError::Io { .. })), "{at_limit:?}");
+    assert_matches!(at_limit, Err(StorageError::Io { .. }));
     let beyond = storage.append_batch(&records);
-    assert!(matches!(beyond, Err(StorageError::TooLarge(length)) if length == records.len()), "{beyond:?}");
+    assert_matches!(beyond, Err(StorageError::TooLarge(length)) if length == records.len());
 }
 
 #[test]

@@ -505,7 +505,7 @@ fn split_error_class(text: &str) -> Option<(&str, &str)> {
 
 /// Removes the bar with which each line of an exception group starts.
 fn without_bar(line: &str) -> &str {
-    line.strip_prefix(GROUP_BAR).unwrap_or(line)
+    line.trim_prefix(GROUP_BAR)
 }
 
 /// Returns the frame or the quoted source in a line. A frame is written at once, but it may follow another's text.

@@ -1,9 +1,11 @@
 //! Tests with real processes, using `sh` scripts as nodes.
 
+use std::assert_matches;
+
 use super::*;
 
 /// How long a test waits for any event before it reports a hang.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Returns a cluster with one node, n1, that is not started. Its signal handlers last until the process exits.
 fn launched(program: &str, arguments: &[&str], logs: &std::path::Path) -> Processes<'static> {
@@ -50,7 +52,7 @@ fn a_node_receives_input_and_its_output_is_captured() {
     assert_eq!(lines(&mut cluster, 2), ["got one", "got two"]);
     assert_eq!(cluster.status(0), Status::Alive);
     cluster.kill(0);
-    assert!(matches!(cluster.status(0), Status::Dead(_)));
+    assert_matches!(cluster.status(0), Status::Dead(_));
     let log = std::fs::read_to_string(folder.path().join("n1.log")).expect("a log");
     assert!(log.starts_with("told\n"));
     assert_eq!(cluster.output_tail(0).stdout, ["got one", "got two"]);

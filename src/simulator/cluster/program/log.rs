@@ -169,6 +169,8 @@ impl Incomplete {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -198,12 +200,8 @@ mod tests {
         let mut log = LogFile { state: LogState::Open(read_only, MAX_LOG_BYTES), dropped: 0 };
         log.write(b"lost\n");
         log.write(b"too\n");
-        assert!(
-            matches!(log.incomplete(), Some(Incomplete::Broken(error)) if error.contains("Bad file descriptor")),
-            "{:?}",
-            log.incomplete()
-        );
+        assert_matches!(log.incomplete(), Some(Incomplete::Broken(error)) if error.contains("Bad file descriptor"));
         assert_eq!(log.dropped, 9);
-        assert!(matches!(LogFile::open("/nonexistent/n1.log".as_ref()).incomplete(), Some(Incomplete::Broken(_))));
+        assert_matches!(LogFile::open("/nonexistent/n1.log".as_ref()).incomplete(), Some(Incomplete::Broken(_)));
     }
 }

@@ -1,5 +1,7 @@
 //! Tests of simulated nodes that are paused, slow, skewed, killed or out of disk space.
 
+use std::assert_matches;
+
 use gossip_gloomers_runtime::gossip::Settings;
 use gossip_gloomers_runtime::nodes::Broadcast;
 
@@ -134,7 +136,7 @@ fn a_node_with_a_full_disk_replies_with_an_error_and_exits() {
         cluster.kill(0);
         let request = r#"{"src":"c1","dest":"n0","body":{"type":"broadcast","message":7,"msg_id":1}}"#;
         cluster.deliver(0, format!("{request}\n").as_bytes());
-        assert!(matches!(cluster.status(0), Status::Dead(_)));
+        assert_matches!(cluster.status(0), Status::Dead(_));
         let printed = lines(&mut cluster, Time::from_millis(2)).concat();
         cluster.deliver(0, read("c2").as_bytes());
         assert_eq!(lines(&mut cluster, Time::from_millis(3)), [""; 0]);
@@ -204,7 +206,7 @@ fn a_restarted_node_loses_its_in_memory_state() {
             "incarnation {incarnation}: {replies:?}"
         );
         cluster.kill(0);
-        assert!(matches!(cluster.status(0), Status::Dead(_)));
+        assert_matches!(cluster.status(0), Status::Dead(_));
     }
 }
 
@@ -224,7 +226,7 @@ fn a_node_whose_write_fails_replies_with_an_error_and_exits() {
     for fault in [DiskFault::Error, DiskFault::Full, DiskFault::SyncError] {
         let mut cluster = broadcasting_with(fault);
         let lines = lines(&mut cluster, Time::from_millis(2));
-        assert!(matches!(&lines[..], [line] if line.contains(r#""type":"error""#)), "{fault:?}: {lines:?}");
+        assert_matches!(&lines[..], [line] if line.contains(r#""type":"error""#), "{fault:?}");
         assert!(cluster.take_dead() == Some(0) && cluster.has_seen_disk_error(0), "{fault:?}");
         cluster.start(0).expect("the node starts");
         assert!(!cluster.has_seen_disk_error(0));
@@ -239,6 +241,6 @@ fn a_stalled_write_is_acknowledged_only_if_it_later_succeeds() {
         cluster.set_disk_fault(0, next);
         let mut replies = lines(&mut cluster, Time::from_millis(2_001));
         replies.retain(|line| line.contains(r#""dest":"c2""#));
-        assert!(matches!(&replies[..], [line] if line.contains(reply)), "{replies:?}");
+        assert_matches!(&replies[..], [line] if line.contains(reply));
     }
 }

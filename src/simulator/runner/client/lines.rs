@@ -131,6 +131,8 @@ pub(super) fn abandoned(invocation: &Op) -> Op {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn op(line: &str) -> Op {
@@ -166,7 +168,7 @@ mod tests {
             [r#"{"type":"invoke","f":"write","value":3}"#, r#"{"type":"ok","f":"write","value":4}"#].map(op);
         let keyed = admit(WorkloadKind::LinKv, [invoke.clone()]).expect("a single register");
         assert_eq!(keyed.value.to_json(), r#"["register",3]"#);
-        assert!(matches!(admit(WorkloadKind::LinKv, [invoke.clone(), ok]), Err(LineError::BadOperation(_))));
-        assert!(matches!(admit(WorkloadKind::GSet, [invoke]), Err(LineError::OtherWorkload("g-set", _))));
+        assert_matches!(admit(WorkloadKind::LinKv, [invoke.clone(), ok]), Err(LineError::BadOperation(_)));
+        assert_matches!(admit(WorkloadKind::GSet, [invoke]), Err(LineError::OtherWorkload("g-set", _)));
     }
 }

@@ -27,7 +27,7 @@ use crate::workload::client::ClientReply;
 /// A client hangs if one turn lasts for this many client timeouts in which no fault is active, but at least for
 /// [`MIN_HANG`]. A fault may block a correct client for as long as it lasts.
 const HANG_TIMEOUTS: u32 = 12;
-const MIN_HANG: Duration = Duration::from_secs(60);
+const MIN_HANG: Duration = Duration::from_mins(1);
 
 /// The maximum number of different operation names in a test. Reports have a row for each.
 const MAX_NAMES: usize = 100;

@@ -1,5 +1,7 @@
 //! Tests of the warm-up, the client timeout, and the faults of disks, clocks and power.
 
+use std::assert_matches;
+
 use gossip_gloomers_checker::check::{SearchBudget, Verdict};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
@@ -154,7 +156,7 @@ fn a_node_that_exits_after_a_disk_error_is_restarted_when_the_fault_ends() {
     let outcome = outcome(&config, &mut hosts);
     assert_eq!(hosts.calls(), [(1_000, "disk 0 Some(Full)"), (3_000, "disk 0 None")]);
     let events = events(&outcome);
-    assert!(matches!(events[..], [_, (1_000..1_100, "fail-stop"), (3_000, _), (3_000, "restart")]), "{events:?}");
+    assert_matches!(events[..], [_, (1_000..1_100, "fail-stop"), (3_000, _), (3_000, "restart")]);
     assert!(outcome.crashes.is_empty() && remarks(&outcome).contains("n0 at 1.0"), "{}", remarks(&outcome));
 }
 
@@ -162,7 +164,7 @@ fn a_node_that_exits_after_a_disk_error_is_restarted_when_the_fault_ends() {
 fn a_node_that_exits_after_its_disk_fault_has_ended_is_restarted_at_once() {
     let outcome = outcome(&scripted(&[(1_000, "fsync-error n1"), (1_000, "end-fsync-error")]), &mut Hosts::new());
     let events = events(&outcome);
-    assert!(matches!(events[..], [_, _, (exit, "fail-stop"), (start, "restart")] if exit == start), "{events:?}");
+    assert_matches!(events[..], [_, _, (exit, "fail-stop"), (start, "restart")] if exit == start);
 }
 
 #[test]
@@ -172,7 +174,7 @@ fn a_restart_or_the_final_recovery_ends_a_disk_fault() {
         TestConfig { rules, ..scripted(&[(1_000, "disk-error n0"), (2_000, "start"), (3_000, "disk-error n1")]) };
     let mut hosts = Hosts::new();
     let outcome = outcome(&config, &mut hosts);
-    assert!(matches!(hosts.calls()[..], [_, (2_000, "disk 0 None"), _, (8_000.., "disk 1 None")]), "{:?}", hosts.calls);
+    assert_matches!(hosts.calls()[..], [_, (2_000, "disk 0 None"), _, (8_000.., "disk 1 None")], "{:?}", hosts.calls);
     assert_eq!(judge(&outcome, &config, SearchBudget::Steps).verdict(), Verdict::True);
 }
 

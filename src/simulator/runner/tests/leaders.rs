@@ -1,5 +1,6 @@
 //! Tests clusters in which only the leader serves requests.
 
+use std::assert_matches;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -166,7 +167,7 @@ fn followers_may_refuse_the_comparison_of_replicas_if_the_leader_serves_it() {
     let config = TestConfig { workload: WorkloadKind::TxnRwRegister, virtual_time: true, ..registers() };
     let compared = |until| run_with(&config, move |node, second| node == 1 && second < until).extended.convergence;
     assert_eq!(compared(usize::MAX), Some(Convergence::Equal));
-    assert!(matches!(compared(5), Some(Convergence::Different(Divergence::Unresponsive { .. }))));
+    assert_matches!(compared(5), Some(Convergence::Different(Divergence::Unresponsive { .. })));
 }
 
 #[test]

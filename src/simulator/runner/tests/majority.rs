@@ -1,5 +1,7 @@
 //! Tests that a majority passes only if it serves both writes and reads, whatever the clients' timeout is.
 
+use std::assert_matches;
+
 use gossip_gloomers_checker::check::{SearchBudget, Verdict};
 
 use super::leaders::{execute_on, run_on_store};
@@ -45,10 +47,10 @@ fn trial(config: &TestConfig, ignores: fn(&Json, u64) -> bool) -> (MajorityResul
 fn a_majority_whose_reads_or_writes_hang_fails_with_any_timeout() {
     for config in TIMEOUTS.map(registers) {
         let (result, verdict) = trial(&config, |body, _| is_read(body));
-        assert!(matches!(result, MajorityResult::Stalled { has_written: true, .. }), "{result:?}");
+        assert_matches!(result, MajorityResult::Stalled { has_written: true, .. });
         assert_eq!(verdict, Verdict::False);
         let (result, verdict) = trial(&config, |body, _| !is_read(body));
-        assert!(matches!(result, MajorityResult::Stalled { has_written: false, .. }), "{result:?}");
+        assert_matches!(result, MajorityResult::Stalled { has_written: false, .. });
         assert_eq!(verdict, Verdict::False);
     }
 }

@@ -1,5 +1,7 @@
 //! Tests each row of the tables in protocol §2.4 and §2.6.
 
+use std::assert_matches;
+
 use super::error_codes::STANDARD_ERRORS;
 use super::*;
 
@@ -189,5 +191,5 @@ fn without_error_mapping_every_error_is_an_exception() {
     assert_eq!((timed_out.kind, timed_out.exception.is_some()), (OpKind::Info, true));
     let (kind, error, raised) = failure(&RAISED, "add", r#"{"type":"error","code":22,"in_reply_to":1}"#);
     assert_eq!((kind, raised), (OpKind::Info, true));
-    assert!(matches!(error, Value::Str(text) if text.starts_with("indeterminate: ")));
+    assert_matches!(error, Value::Str(text) if text.starts_with("indeterminate: "));
 }

@@ -1,5 +1,7 @@
 //! Tests the mix of generated operations, and the requests that the clients send for them.
 
+use std::assert_matches;
+
 use gossip_gloomers_checker::edn;
 use gossip_gloomers_checker::history::Process;
 use rand::SeedableRng as _;
@@ -119,7 +121,7 @@ fn a_send_completes_with_its_offset_and_a_crash_sends_no_request() {
     let send = Invocation::new("send", value("[[:send \"9\" 3]]"));
     assert_eq!(asked(kafka.begin(0, &send)), r#"{"key":"9","msg":3,"type":"send"}"#);
     assert_eq!(done(kafka.on_reply(0, &send, reply("offset", "12"))), "[[:send \"9\" [12 3]]]");
-    assert!(matches!(kafka.begin(0, &Invocation::new("crash", Value::Nil)), ClientAction::Crash));
+    assert_matches!(kafka.begin(0, &Invocation::new("crash", Value::Nil)), ClientAction::Crash);
 }
 
 #[test]
@@ -155,7 +157,7 @@ fn in_the_final_phase_every_thread_polls_from_offset_0_until_it_catches_up() {
         let [(_, crash), (_, assign), polls @ ..] = &begun[..] else { panic!("{begun:?}") };
         assert_eq!((crash.f, assign.f, assign.value.to_string().as_str()), ("crash", "assign", "[\"2\" \"10\"]"));
         assert!((35..60).contains(&polls.len()), "{}", polls.len());
-        assert!(polls.windows(2).all(|pair| pair[1].0 < pair[0].0 + Duration::from_millis(400)));
+        assert!(polls.array_windows().all(|[one, next]| next.0 < one.0 + Duration::from_millis(400)));
         assert_eq!(polls[0].1.marks, [(Value::keyword("poll-ms"), Value::Int(1000))]);
     }
     kafka.on_completion(0, &op("poll", "[[:poll {\"2\" [[0 1]], \"10\" [[0 4] [1 5]]}]]"));

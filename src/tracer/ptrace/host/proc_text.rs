@@ -9,5 +9,5 @@ use std::path::Path;
 /// of a character.
 pub(crate) fn read_proc_text(path: impl AsRef<Path>) -> io::Result<String> {
     let bytes = std::fs::read(path)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(String::from_utf8_lossy_owned(bytes))
 }

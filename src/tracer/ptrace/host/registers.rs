@@ -24,6 +24,7 @@ pub(crate) use arch::{
 };
 
 /// The offsets at which an instruction may start, given that only its opcode has been found.
+#[derive(Debug)]
 pub(crate) struct InstructionStart {
     pub(crate) likely: usize,
     pub(crate) alternative: Option<usize>,

@@ -23,7 +23,7 @@ use crate::ptrace::{TICK_MS, Tracer};
 /// The CPU time that [`MAX_BUSY_STEPS`] stand for. It is a limit of its own, for a loop that causes few steps.
 const MAX_CPU_TIME: Duration = SPIN_CPU.saturating_mul(MAX_BUSY_STEPS);
 /// That limit while a node starts, which may include compiling its program.
-const MAX_STARTUP_CPU_TIME: Duration = Duration::from_secs(60);
+const MAX_STARTUP_CPU_TIME: Duration = Duration::from_mins(1);
 
 /// The virtual time that passes on each preemption.
 const SPIN_STEP: Duration = Duration::from_millis(10);

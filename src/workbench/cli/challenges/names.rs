@@ -110,7 +110,7 @@ pub(super) fn first_match(name: &str) -> Option<&'static Challenge> {
 
 /// Determines which challenge or workload a program name refers to.
 pub(super) fn read(name: &str) -> Result<ParsedName, NameError> {
-    let unprefixed = name.strip_prefix("maelstrom-").unwrap_or(name);
+    let unprefixed = name.trim_prefix("maelstrom-");
     if first_match(unprefixed).is_some() {
         return Ok(ParsedName { name: unprefixed.to_owned(), unknown_word_count: 0 });
     }

@@ -461,7 +461,7 @@ fn report_failed_start(options: &TestOptions, error: &TestError, mut store: RunF
     Ok(ChallengeTest {
         result: Err(NotRun::Failed(Failure::of_error(error).description)),
         folder: existing_folder(&store),
-        report_text: String::from_utf8_lossy(&rendered).into_owned(),
+        report_text: String::from_utf8_lossy_owned(rendered),
         threads: Threads::Single,
     })
 }
@@ -510,7 +510,7 @@ fn report_test(
     Ok(ChallengeTest {
         result: grade_report(challenge, &report),
         folder: existing_folder(store),
-        report_text: String::from_utf8_lossy(&rendered).into_owned(),
+        report_text: String::from_utf8_lossy_owned(rendered),
         threads: test.outcome.threads,
     })
 }

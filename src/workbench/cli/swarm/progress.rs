@@ -22,7 +22,7 @@ use crate::swarm::{FailedCase, Swarm, SwarmEvent};
 
 /// The bounds on the interval between status lines. The interval grows with the elapsed time, to keep logs short.
 const MIN_LINE_INTERVAL: Duration = Duration::from_secs(5);
-const MAX_LINE_INTERVAL: Duration = Duration::from_secs(60);
+const MAX_LINE_INTERVAL: Duration = Duration::from_mins(1);
 /// Between those bounds, the interval is the elapsed time divided by this.
 const LINE_INTERVAL_DIVISOR: u32 = 10;
 

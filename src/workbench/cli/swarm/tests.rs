@@ -1,5 +1,7 @@
 //! Tests of the arguments of `gloomers swarm`.
 
+use std::assert_matches;
+
 use gossip_gloomers_simulator::nemesis::Fault;
 
 use super::*;
@@ -180,9 +182,9 @@ fn bad_arguments_are_rejected() {
         "merge",
         "-w echo -- --fast",
     ] {
-        assert!(matches!(swarm(line), Err(Rejection::Errors(errors)) if errors.len() == 1), "{line}");
+        assert_matches!(swarm(line), Err(Rejection::Errors(errors)) if errors.len() == 1, "{line}");
     }
-    assert!(matches!(swarm("--help"), Err(Rejection::Help(text)) if text.to_string().contains("--first-seed")));
+    assert_matches!(swarm("--help"), Err(Rejection::Help(text)) if text.to_string().contains("--first-seed"));
 }
 
 #[test]

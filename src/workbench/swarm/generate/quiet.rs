@@ -27,7 +27,7 @@ const WARM_UP_SECONDS: u64 = 3;
 const PARTITION_SECONDS: [u64; 2] = [3, 4];
 
 /// The mean interval between faults is so long that the partition nearly always lasts until the final heal.
-const INTERVAL: Duration = Duration::from_secs(60);
+const INTERVAL: Duration = Duration::from_mins(1);
 
 /// The size of a cluster of built-in nodes. A repair that takes one step per node shows only in a large cluster.
 /// Nodes that are separate processes keep their number, because 50 of them would be slow.

@@ -1,5 +1,7 @@
 //! Tests of a swarm's report: its formats, and the merging of shards.
 
+use std::assert_matches;
+
 use gossip_gloomers_simulator::judge::{Aliases, FailureKind, Signature};
 
 use super::text::MAX_KINDS;
@@ -205,11 +207,11 @@ fn missing_interrupted_and_duplicate_shards_are_detected() {
     all.merge(report(3, 4, [])).expect("another shard");
     all.merge(report(4, 4, [])).expect("another shard");
     for twice in [interrupted, report(3, 4, [])] {
-        assert!(matches!(all.merge(twice), Err(MergeError::DuplicateShard(_))));
+        assert_matches!(all.merge(twice), Err(MergeError::DuplicateShard(_)));
     }
     let other_nodes = SwarmReport { options: "echo --node-count 1-1".into(), ..report(2, 4, []) };
     for other in [report(2, 5, []), other_nodes] {
-        assert!(matches!(all.merge(other), Err(MergeError::DifferentSwarm { .. })));
+        assert_matches!(all.merge(other), Err(MergeError::DifferentSwarm { .. }));
     }
     all.is_merged = true;
     assert_eq!((all.incomplete_shards(), all.verdict()), (vec![1, 2], Verdict::Unknown));

@@ -148,7 +148,7 @@ impl SwarmReport {
     /// Returns whether two shards report the same failed test, as those of earlier releases could with a shared corpus.
     fn have_shards_overlapped(&self) -> bool {
         // The failures are sorted by seed, so a repeated test shows as two equal neighbors.
-        self.shards > 1 && self.failures.windows(2).any(|pair| pair[0].case == pair[1].case)
+        self.shards > 1 && self.failures.array_windows().any(|[one, next]| one.case == next.case)
     }
 
     fn seed_range(&self) -> String {

@@ -15,7 +15,7 @@ impl Oracle {
         let is_hold = self.first_had(fact.text("longest_holder"), context)? + fact.int("longest_hold_us") <= last;
         let path: Vec<_> = fact.list("path").iter().map(|id| self.message(id)).collect();
         let is_path = path.len() == fact.count("hops")
-            && path.windows(2).all(|pair| pair[0]["dest"] == pair[1]["src"])
+            && path.array_windows().all(|[hop, next]| hop["dest"] == next["src"])
             && path.last()?["dest"] == fact["node"];
         Some(is_last && is_split && is_hold && is_path && fact.count("hops") < self.nodes.len())
     }

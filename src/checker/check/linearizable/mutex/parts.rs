@@ -187,6 +187,6 @@ fn is_shared_by_threads<'a>(uses: impl Iterator<Item = (&'a Operation<'a>, &'a V
 fn is_counter(values: &[Value]) -> bool {
     let Some(numbers) = values.iter().map(Value::as_int).collect::<Option<Vec<_>>>() else { return false };
     let steps = numbers.len().saturating_sub(1);
-    let decreases = numbers.windows(2).filter(|pair| pair[1] < pair[0]).count();
+    let decreases = numbers.array_windows().filter(|[earlier, later]| later < earlier).count();
     decreases * STEPS_PER_DECREASE < steps
 }

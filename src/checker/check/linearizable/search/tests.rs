@@ -1,5 +1,6 @@
 //! Compares the search with an unpruned search on dense random histories of two models, and tests its limits.
 
+use std::assert_matches;
 use std::collections::HashSet;
 
 use chacha20::ChaCha8Rng;
@@ -204,7 +205,7 @@ fn a_state_is_entered_by_another_chain_if_the_first_chain_used_a_call_that_is_ne
         };
         let calls: Vec<_> = timed_out.into_iter().chain(acknowledged).zip(0..).map(call).collect();
         let outcome = linearize(&Register, &calls, StepBudget::new(&SearchBudget::default()));
-        assert!(matches!(outcome, SearchOutcome::Linearizable(_)), "{later}: {outcome:?}");
+        assert_matches!(outcome, SearchOutcome::Linearizable(_), "{later}");
     }
 }
 
@@ -228,7 +229,7 @@ fn a_full_memo_is_cleared_while_the_search_advances_and_otherwise_ends_the_searc
     let deadline = SearchBudget::default();
     let budget = || StepBudget { max_memo_entries: 300, ..StepBudget::new(&deadline) };
     let advancing = linearize(&Register, &concurrent_writes(50, 5), budget());
-    assert!(matches!(advancing, SearchOutcome::Linearizable(_)), "{advancing:?}");
+    assert_matches!(advancing, SearchOutcome::Linearizable(_));
     let stuck = linearize(&Register, &concurrent_writes(1, 12), budget());
     assert_eq!(stuck, SearchOutcome::GaveUp(GaveUp { limit: SearchLimit::Memory, linearized: 12, acknowledged: 13 }));
 }

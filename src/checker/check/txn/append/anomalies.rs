@@ -37,7 +37,7 @@ pub(in super::super) fn find(append: &AppendAnalysis<'_>, input: TxnHistory<'_>,
 fn duplicates(input: TxnHistory<'_>, txn_id: u32, index: usize, list: &[u32], collector: &mut Collector<'_>) {
     let mut sorted = list.to_vec();
     sorted.sort_unstable();
-    if sorted.windows(2).all(|pair| pair[0] != pair[1]) {
+    if sorted.array_windows().all(|[one, next]| one != next) {
         return;
     }
 

@@ -390,6 +390,8 @@ pub(crate) fn budgeted(page: u64) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -401,7 +403,7 @@ mod tests {
             ([0x66, 0x41, 0x0f, 0xc7, 0xf1], R9, 16, 5),
         ] {
             assert_eq!(RandomInstruction::decode(bytes), Some(RandomInstruction { register, bits, length }));
-            assert!(matches!(RandomInstruction::find(&bytes).next(), Some(InstructionStart { likely: 0, .. })));
+            assert_matches!(RandomInstruction::find(&bytes).next(), Some(InstructionStart { likely: 0, .. }));
         }
         assert_eq!(RandomInstruction::decode([0x0f, 0xc7, 0x08, NOP, NOP]), None, "cmpxchg8b");
     }
