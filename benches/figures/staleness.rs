@@ -64,7 +64,7 @@ fn row_cells(max_staleness_ms: Option<u64>, held: &[Metrics], free: &[Metrics]) 
     cells
 }
 
-/// Returns the minimum number of messages per operation for a two-hop protocol, as derived in `docs/gossip.md`, or
+/// Returns the minimum number of messages per operation for a two-hop protocol, as derived in `docs/design/gossip.md`, or
 /// `None` if the limit leaves no time for two hops.
 fn lower_bound(max_staleness_ms: u64) -> Option<f64> {
     const MIN_PERIOD_MS: f64 = 50.0;

@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """Runs an HTTP or RESP server as a lin-kv node. The first argument is a TOML file that describes the server.
 
-See docs/your-own-system.md for the file's keys. Requires Python 3.11.
+See docs/servers.md for the file's keys. Requires Python 3.11.
 """
 
 import base64

@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """Runs NATS JetStream as a g-set node. The set is one stream with a replica on each node. Requires nats-py.
 
-See docs/your-own-system.md for the commands.
+See docs/servers.md for the commands.
 """
 
 import asyncio

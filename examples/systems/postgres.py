@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """Runs a single PostgreSQL server as a txn-list-append node. Requires the pg8000 package.
 
-See docs/your-own-system.md for the commands.
+See docs/servers.md for the commands.
 """
 
 import argparse

@@ -2,7 +2,7 @@
 //
 //	go build -o client client.go lock_service.go
 //
-// See docs/your-own-workload.md for a tutorial, and docs/clients.md for the protocol.
+// See docs/servers.md for a tutorial, and docs/clients.md for the protocol.
 package main
 
 import (

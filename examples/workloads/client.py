@@ -1,6 +1,6 @@
 """Speaks the client protocol of `gloomers test --client`. Copy this file next to your client, and subclass `Client`.
 
-See docs/your-own-workload.md for a tutorial, and docs/clients.md for the protocol.
+See docs/servers.md for a tutorial, and docs/clients.md for the protocol.
 """
 
 import contextlib

@@ -4,7 +4,7 @@
 //! The programs run under ptrace, one thread at a time across all nodes, in an order determined by a seed. Computation
 //! takes no virtual time. When every thread is blocked, the caller advances the clock to the next event. A [`Tracer`]
 //! does not interpret the programs' messages; the caller owns their stdin and stdout.
-//! `docs/programs-in-virtual-time.md` in the repository describes what is deterministic and what is not.
+//! `docs/virtual-time.md` in the repository describes what is deterministic and what is not.
 //!
 //! This is the only gossip-gloomers crate with unsafe code, all of which is in the module `ptrace::host::system`.
 

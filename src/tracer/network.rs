@@ -5,7 +5,7 @@
 //! background work. The tracer keeps each socket's state and emulates the calls on it. The Unix socket is kept in a
 //! matching state, so that the kernel's `poll` and `epoll` report the right events.
 //!
-//! `docs/machines.md` lists the differences from Linux that a server is likely to notice. These are the others:
+//! `docs/virtual-time.md` lists the differences from Linux that a server is likely to notice. These are the others:
 //!
 //! - Timeouts are not rounded to the kernel's ticks. The values of uncommon options are not checked, and default to 0.
 //! - Sockets that share a port with `SO_REUSEPORT` divide the senders by source port, not by a hash. If several UDP

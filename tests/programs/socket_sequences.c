@@ -3,7 +3,7 @@
 //
 //     socket_sequences FIRST_SEED COUNT [PROGRAM TO EXECUTE AFTERWARD]
 //
-// It sends only to ports that it holds at that moment. It avoids only the differences that docs/machines.md and
+// It sends only to ports that it holds at that moment. It avoids only the differences that docs/virtual-time.md and
 // src/tracer/network.rs list, and a comment that starts with "Listed:" marks each such place.
 #define _GNU_SOURCE
 #include <arpa/inet.h>

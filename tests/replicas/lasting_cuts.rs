@@ -29,7 +29,7 @@ const CHECK_INTERVAL: Duration = ms(100);
 /// An operation that is this fast has followed a route, and has not waited for a node to search for other hubs.
 const PROMPT: Duration = seconds(6);
 
-/// Returns the time in which `docs/gossip.md` promises that a cluster converges despite the plan's lasting cut.
+/// Returns the time in which `docs/nodes.md` promises that a cluster converges despite the plan's lasting cut.
 pub(crate) fn bound(plan: &Plan) -> Duration {
     let hops = plan.lasting_cut.expect("the plan has a lasting cut").hops_from_first_hub(plan.nodes);
     seconds(40) + seconds(15) * hops

@@ -1,4 +1,4 @@
-//! Searches for the slowest recovery from faults, and tests it against the bounds of `docs/gossip.md`.
+//! Searches for the slowest recovery from faults, and tests it against the bounds of `docs/nodes.md`.
 //!
 //! A slow recovery needs a quiet cluster that loses several messages at the worst moments, which random plans rarely
 //! achieve. Each seed therefore takes the slowest of some random plans, changes it a little at a time, and keeps the

@@ -9,7 +9,7 @@ use crate::{ROOT, read_file};
 /// Returns the Markdown pages that these tests check.
 fn pages() -> Vec<PathBuf> {
     let folders =
-        ["", ".github", "docs", "benches", "examples", "flamegraphs", "packaging", "tests", "tests/recordings"];
+        ["", ".github", "docs", "docs/design", "benches", "examples", "flamegraphs", "packaging", "tests", "tests/recordings"];
     let files = folders.iter().flat_map(|folder| fs::read_dir(Path::new(ROOT).join(folder)).into_iter().flatten());
     let pages: Vec<_> = files.filter_map(|file| Some(file.ok()?.path())).collect();
     pages.into_iter().filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect()
@@ -104,7 +104,7 @@ fn every_recipe_of_the_guide_is_part_of_the_example_linked_before_it_which_a_swa
 
 #[test]
 fn the_protocol_for_nodes_is_short_and_has_the_tables_of_the_specification() {
-    let (page, specification) = (read_file("docs/node-protocol.md"), read_file("docs/protocol.md"));
+    let (page, specification) = (read_file("docs/node-protocol.md"), read_file("docs/design/protocol.md"));
     let words = page.split_whitespace().count();
     assert!(words < 1_600, "docs/node-protocol.md has {words} words; move details to the specification");
     for head in ["| Code | Name |", "| Workload | Request |", "| Service | Request |"] {
@@ -144,8 +144,8 @@ fn every_cargo_target_named_in_the_docs_exists() {
 fn every_page_is_in_the_table_of_contents() {
     let contents = fs::read_to_string(Path::new(ROOT).join("docs/SUMMARY.md")).expect("a table of contents");
     let listed: BTreeSet<_> = links(&contents).map(str::to_owned).collect();
-    let pages = pages().into_iter().filter(|page| page.with_file_name("SUMMARY.md").exists());
-    let names = pages.filter_map(|page| Some(page.file_name()?.to_str()?.to_owned()));
+    let docs = Path::new(ROOT).join("docs");
+    let names = pages().into_iter().filter_map(|page| Some(page.strip_prefix(&docs).ok()?.to_str()?.to_owned()));
     assert_eq!(listed, names.filter(|name| name != "SUMMARY.md").collect());
 }
 

@@ -277,7 +277,7 @@ fn cited(text: &str) -> Vec<String> {
 
 #[test]
 fn every_cited_protocol_section_exists() {
-    let page = read_file("docs/protocol.md");
+    let page = read_file("docs/design/protocol.md");
     let headings = page.lines().filter(|line| line.starts_with("## ") || line.starts_with("### "));
     let headings = headings.filter_map(|line| line.split(' ').nth(1)).map(|number| number.trim_end_matches('.'));
     let headings = headings.collect::<Vec<_>>();
@@ -287,7 +287,7 @@ fn every_cited_protocol_section_exists() {
         for section in cited(&text) {
             count += 1;
             if path != "tests/repository/tidy.rs" && !headings.contains(&section.as_str()) {
-                violations.push(format!("{path}: docs/protocol.md has no §{section}"));
+                violations.push(format!("{path}: docs/design/protocol.md has no §{section}"));
             }
         }
     }

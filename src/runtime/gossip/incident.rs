@@ -1,4 +1,4 @@
-//! The log records that explain why an operation was late. `docs/gossip.md` shows how to read them.
+//! The log records that explain why an operation was late. `docs/nodes.md` shows how to read them.
 //!
 //! An incident holds only numbers and references. Its text is made only if the log level asks for it.
 

@@ -1,4 +1,4 @@
-//! Checks what a challenge requires beyond Maelstrom's verdict. `docs/challenges.md` lists the requirements.
+//! Checks what a challenge requires beyond Maelstrom's verdict. `docs/judging.md` lists the requirements.
 
 use gossip_gloomers_checker::history::History;
 

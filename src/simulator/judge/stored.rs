@@ -233,7 +233,7 @@ impl Assessment {
             ("history", Value::str(name)),
             ("maelstrom-valid?", results.maelstrom_verdict().unwrap_or(Verdict::Unknown).to_value()),
             ("findings", outcomes_to_edn(self.not_passed())),
-            // A test stores these under `strict-findings` instead; see `docs/reference.md`.
+            // A test stores these under `strict-findings` instead; see `docs/formats.md`.
             ("warnings", outcomes_to_edn(strict_findings)),
             ("remarks", Value::lines(self.notes.iter().map(ToString::to_string).collect())),
         ]);

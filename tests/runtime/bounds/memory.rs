@@ -1,4 +1,4 @@
-//! Tests that the built-in nodes handle the worst lines within the memory that `docs/reference.md` states.
+//! Tests that the built-in nodes handle the worst lines within the memory that `docs/limits.md` states.
 
 use gossip_gloomers::engine::StateMachine as _;
 use gossip_gloomers::gossip::Settings;

@@ -14,7 +14,7 @@ use test_support::run::{Folder, Outcome};
 use super::regressions::run;
 
 const BAD_ARGUMENTS: i32 = 254;
-/// The statuses of `docs/verdicts.md` that need neither Ctrl-C nor `--check-determinism`.
+/// The statuses of `docs/judging.md` that need neither Ctrl-C nor `--check-determinism`.
 const STATUSES: [i32; 5] = [0, 1, 2, BAD_ARGUMENTS, 255];
 
 /// The options that a mix does not draw: it has a seed, and runs in virtual time.

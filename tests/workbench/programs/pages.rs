@@ -24,12 +24,12 @@ const PAGES: [(&str, &str); 13] = [
     ("docs/debugging.md", "examples/challenges"),
     ("docs/scenarios.md", "examples/challenges"),
     ("docs/verdicts.md", "."),
-    ("docs/gossip.md", "."),
+    ("docs/nodes.md", "."),
     ("docs/swarm.md", "examples/challenges"),
     ("docs/faults.md", "examples/challenges"),
     ("docs/regression-tests.md", "examples/challenges"),
     ("docs/facts.md", "examples/challenges"),
-    ("docs/source-lines.md", "examples/challenges"),
+    ("docs/inspecting.md", "examples/challenges"),
 ];
 
 /// Marks omitted output in a page.

@@ -103,7 +103,7 @@ impl Examples {
 #[test]
 fn the_tutorial_shows_the_whole_redis_queue() {
     let client = include_str!("../../../examples/workloads/redis_queue.py");
-    assert!(include_str!("../../../docs/your-own-workload.md").contains(&format!("```python\n{client}```\n")));
+    assert!(include_str!("../../../docs/servers.md").contains(&format!("```python\n{client}```\n")));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tests the table of requirements in `docs/challenges.md`. Each enforced requirement has a
+//! Tests the table of requirements in `docs/judging.md`. Each enforced requirement has a
 //! [solution](super::wrong_solutions) that breaks it and no other, and that solution must miss its challenge.
 
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use super::tapped_nodes;
 use super::wrong_solutions::Scope::{Everywhere, OneNode, SomeKeys};
 use super::wrong_solutions::{Mistake, Scope, WrongSolution};
 
-const MANUAL: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/challenges.md"));
+const MANUAL: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/judging.md"));
 
 const EVERY_SCOPE: &[Scope] = &[Everywhere, OneNode, SomeKeys];
 const BY_NODE: &[Scope] = &[Everywhere, OneNode];
