@@ -1,7 +1,7 @@
 //! A table of the source lines at which the latest messages were sent, for `gloomers` to read from the node's memory.
 //!
 //! The event loop writes messages in batches, so the stack at a `write` call does not show where a message came from.
-//! The table is filled only in a process that `gloomers` has started. Its name and layout are an interface to
+//! The table is filled only in a process that `gloomers` runs in virtual time. Its name and layout are an interface to
 //! `src/inspector/send_sites.rs`, also that of other releases, so a new layout needs a new name.
 
 use std::panic::Location;
