@@ -88,7 +88,8 @@ fn every_page_that_a_message_or_a_comment_names_exists() {
 /// `tests/examples/guide.txt` lists the examples that swarms run.
 #[test]
 fn every_recipe_of_the_guide_is_part_of_the_example_linked_before_it_which_a_swarm_runs() {
-    let (page, swarms) = (read_file("docs/runtime.md"), read_file("tests/examples/guide.txt"));
+    let page = ["docs/runtime.md", "docs/test-kit.md"].map(read_file).concat();
+    let swarms = read_file("tests/examples/guide.txt");
     let unindented = |code: &str| code.lines().map(str::trim_start).collect::<Vec<_>>().join("\n");
     let recipes: Vec<_> = page.match_indices("```rust\n").collect();
     assert!(recipes.len() > 10);
@@ -96,7 +97,7 @@ fn every_recipe_of_the_guide_is_part_of_the_example_linked_before_it_which_a_swa
         let (code, _) = page[start + fence.len()..].split_once("```").expect("a closing fence");
         let link = links(&page[..start]).filter_map(|link| link.strip_prefix("../examples/")).last().expect("a link");
         let example = unindented(&read_file(&format!("examples/{link}")));
-        assert!(example.contains(&unindented(code)), "examples/{link} lacks this code from docs/runtime.md:\n{code}");
+        assert!(example.contains(&unindented(code)), "examples/{link} lacks this code from the guide:\n{code}");
         let name = link.split(['/', '.']).next();
         assert!(swarms.lines().any(|line| line.split(' ').next() == name), "no swarm runs examples/{link}");
     }

@@ -16,6 +16,20 @@ use crate::logging as log;
 /// The message's `type` selects the variant of an enum, with or without `#[serde(tag = "type")]`. Decoding is faster
 /// without that attribute, which makes serde copy the body first. Strings can borrow from the input line.
 ///
+/// A value that survives a round trip through `serde_json` arrives unchanged, with these exceptions:
+///
+/// - In a map or a `Value` that is sent, such as a received body, the runtime's IDs replace the keys `msg_id` and
+///   `in_reply_to`. So you can pass a body on.
+/// - A struct or a variant with its own value for `msg_id` or `in_reply_to` is not sent, and the error names the field.
+/// - A variant is not sent if it has a field named `type`, or holds a number, a string, a list, `None` or another enum.
+///   The node logs why. Use named fields.
+/// - A node cannot receive an integer beyond 64 bits, or a field that is nested more than 126 deep.
+/// - `serde_json::value::RawValue` can be sent as a field, but not received.
+///
+/// If your program enables a feature of simd-json, the runtime's parser gets it too. `128bit` does not lift the limit
+/// on integers. `big-int-as-float` reads an oversized integer as a float, and `approx-number-parsing` makes floats
+/// inexact.
+///
 /// The body's `msg_id` and `in_reply_to` reach only the fields that have those names. The exception is a `T` that is
 /// itself a map, such as `serde_json::Value`, which gets the whole body.
 ///
