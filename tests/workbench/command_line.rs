@@ -11,6 +11,7 @@ mod earlier;
 mod faults;
 mod help;
 mod layout;
+mod options_page;
 mod overwrites;
 mod scenario;
 pub(crate) mod schema;
@@ -96,29 +97,6 @@ fn help(command: &str) -> String {
     let Outcome { status, text, .. } = without_files(&format!("{command} --help"));
     assert!(status == 0 && text.contains("Usage: gloomers "), "{command}: {text}");
     text
-}
-
-/// Regenerate docs/options.md with `GOLDEN=write cargo test --workspace --test workbench command_line`.
-#[test]
-fn the_documented_options_match_the_help_of_every_command() {
-    let path = concat!(env!("REPOSITORY"), "/docs/options.md");
-    let commands = [
-        "test",
-        "explain",
-        "trace",
-        "debug",
-        "check",
-        "challenges",
-        "swarm",
-        "swarm merge",
-        "regress",
-        "node",
-        "completions",
-        "man",
-    ];
-    let sections = commands.map(|command| format!("\n## gloomers {command}\n\n```text\n{}```\n", help(command)));
-    let expected = format!("# Options\n\nThis page shows the `--help` output of each command.\n{}", sections.concat());
-    test_support::golden::assert_file(path.as_ref(), &expected);
 }
 
 #[test]

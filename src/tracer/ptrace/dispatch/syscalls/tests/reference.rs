@@ -3,29 +3,44 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::super::row::{NONE, Support, Syscall, Trap};
+use super::super::row::{Support, Syscall};
 use super::super::table::TABLE;
 
 /// The line after which the page is generated.
 const MARK: &str = "<!-- The rest of this page is generated from src/tracer/ptrace/dispatch/syscalls/table.rs. -->\n";
 
-/// Formats a system call as a line of a Markdown table.
-fn row(Syscall { signature, trap, support, remark, .. }: &Syscall) -> String {
-    let [x86_64, aarch64] = [signature.x86_64, signature.aarch64]
-        .map(|number| if number == NONE { "none".to_owned() } else { number.to_string() });
-    let support = match support {
+/// Returns the word by which the page describes how a call is supported.
+const fn support_word(support: &Support) -> &'static str {
+    match support {
         Support::Handled(_) | Support::Files(_) | Support::Paths(..) | Support::Untrapped => "modeled",
         Support::Harmless => "harmless",
         Support::Noted | Support::NotedIfItBlocks => "noted",
         Support::Refused(_) | Support::Fails(_) | Support::Missing => "refused",
-    };
-    let trap = match trap {
-        Trap::Never => "no",
-        Trap::Always => "yes",
-        Trap::SharedHost => "without namespaces",
-        Trap::If(_) => "by argument",
-    };
-    format!("| `{}` | {x86_64} | {aarch64} | {support} | {trap} | {remark} |\n", signature.name)
+    }
+}
+
+/// Formats the rows of a Markdown table. Calls with the same support and remark share a row, and a call that simply
+/// works has none.
+fn rows(calls: &[Syscall]) -> String {
+    let mut groups: Vec<(String, Vec<String>)> = Vec::new();
+    for Syscall { signature, support, remark, .. } in calls {
+        let support = support_word(support);
+        if remark.is_empty() && matches!(support, "modeled" | "harmless") {
+            continue;
+        }
+        let cells = format!("{support} | {remark}");
+        let name = format!("`{}`", signature.name);
+        match groups.iter_mut().find(|(other, _)| *other == cells) {
+            Some((_, names)) => names.push(name),
+            None => groups.push((cells, vec![name])),
+        }
+    }
+
+    let mut rows = String::new();
+    for (cells, names) in groups {
+        writeln!(rows, "| {} | {cells} |", names.join(", ")).expect("a string can grow");
+    }
+    rows
 }
 
 #[test]
@@ -36,10 +51,11 @@ fn the_reference_page_is_current() {
 
     let mut expected = format!("{introduction}{MARK}");
     for (heading, calls) in TABLE {
-        write!(expected, "\n## {heading}\n\n").expect("a string can grow");
-        expected.push_str("| Call | x86-64 | ARM64 | Support | Trapped | Remark |\n");
-        expected.push_str("|---|--:|--:|---|---|---|\n");
-        expected.extend(calls.iter().map(row));
+        let rows = rows(calls);
+        if !rows.is_empty() {
+            write!(expected, "\n## {heading}\n\n| Calls | Support | Remark |\n|---|---|---|\n{rows}")
+                .expect("a string can grow");
+        }
     }
     test_support::golden::assert_file(&path, &expected);
 }
