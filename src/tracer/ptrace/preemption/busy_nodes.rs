@@ -9,6 +9,9 @@
 //! that it reaches its limit before the other busy nodes have cost much. They are deferred but not stopped, because the
 //! first node may be spinning until one of them replies.
 //!
+//! An endless loop may go unnoticed while another thread of its node keeps printing messages, because a correct node
+//! that spins looks the same.
+//!
 //! Only counted events decide which node runs, so the run stays deterministic. The CPU time can only abort it.
 
 use std::collections::VecDeque;
@@ -31,7 +34,8 @@ const SPIN_STEP: Duration = Duration::from_millis(10);
 const STOP_LIMIT: u32 = 20_000;
 /// A preemption caused by `STOP_LIMIT` counts as this many steps.
 const STOP_LIMIT_STEPS: u32 = 3;
-/// The output on stderr that counts as one step. A full pipe takes the tracer 40 ms to notice, and as long to read.
+/// The output on stderr that counts as one step, so that 100 MiB of logs without a wait abort the run. A full pipe
+/// takes the tracer 40 ms to notice, and as long to read.
 const LOGGED_BYTES_PER_STEP: u64 = 1 << 20;
 /// A node counts as busy after this many turns, even if each of them ends with its thread blocked.
 const TURNS_OF_BUSY_NODE: u32 = 10_000;
