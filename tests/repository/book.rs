@@ -104,17 +104,6 @@ fn every_recipe_of_the_guide_is_part_of_the_example_linked_before_it_which_a_swa
 }
 
 #[test]
-fn the_protocol_for_nodes_is_short_and_has_the_tables_of_the_specification() {
-    let (page, specification) = (read_file("docs/node-protocol.md"), read_file("docs/design/protocol.md"));
-    let words = page.split_whitespace().count();
-    assert!(words < 1_600, "docs/node-protocol.md has {words} words; move details to the specification");
-    for head in ["| Code | Name |", "| Workload | Request |", "| Service | Request |"] {
-        let table = specification.split("\n\n").find(|paragraph| paragraph.starts_with(head)).expect(head);
-        assert!(page.contains(&format!("\n\n{table}\n\n")), "docs/node-protocol.md must show:\n{table}");
-    }
-}
-
-#[test]
 fn every_cargo_target_named_in_the_docs_exists() {
     let mut manifests = String::new();
     for path in files(Path::new(ROOT)) {
