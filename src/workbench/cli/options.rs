@@ -29,7 +29,7 @@ pub(super) use groups::{
 pub(super) use known::KnownArgument;
 pub(super) use overwrites::is_same_file;
 pub(super) use parse::parse;
-pub(super) use read::{clock_note, node_errors, options as read, resolve_real_time};
+pub(super) use read::{node_errors, options as read, resolve_real_time};
 pub(super) use reader::OptionReader;
 pub(super) use table::TableArguments;
 pub(super) use typo::{did_you_mean, suggest_command};

@@ -6,10 +6,9 @@ use gossip_gloomers_diagnosis::limits::MAX_RUNS;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::can_trace;
 use gossip_gloomers_simulator::config::options::{self, Group, Overrides, TestOption, WorkloadChoice};
-use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::runner::virtual_time_obstacle;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
-use gossip_gloomers_simulator::workload::{LossOnKill, WorkloadKind};
+use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use super::arguments::{TestArguments, TimeArguments};
 use super::challenge::{self, WithChallenge};
@@ -211,7 +210,6 @@ fn notes(
     }
     notes.extend(challenge.and_then(|challenge| challenge.note_on_limits(config)));
     notes.extend(given.notes(config));
-    notes.extend(clock_note(config));
     notes
 }
 
@@ -225,22 +223,6 @@ fn default_workload_note(given: &Overrides, config: &TestConfig) -> Option<Strin
 
 fn is_durable_by_default(given: &Overrides, config: &TestConfig) -> bool {
     config.durable && !given.has("durable")
-}
-
-/// Returns a note if the built-in Raft nodes may restart with an earlier wall clock and no disk, which they do not
-/// support.
-pub(in crate::cli) fn clock_note(config: &TestConfig) -> Option<String> {
-    const NOTE: &str =
-        "without --durable, a built-in node that restarts after its clock was set back may be ignored by its peers";
-    let is_planned = |wanted| config.planned_faults().any(|fault| fault == wanted);
-    // Only the workloads whose built-in node uses Raft may lose everything.
-    let uses_raft =
-        config.subject == NodeSource::Builtin && config.workload.descriptor().swarm.loss == LossOnKill::Everything;
-    if uses_raft && !config.durable && is_planned(Fault::Kill) && is_planned(Fault::ClockBack) {
-        Some(NOTE.to_owned())
-    } else {
-        None
-    }
 }
 
 /// Returns `true` if the tests are to run in real time, and `false` for virtual time.
