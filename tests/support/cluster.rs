@@ -1,6 +1,7 @@
 //! A cluster of in-process nodes with a client, on a network that delays and drops messages.
 //!
-//! Every line that a node sends must be valid for Maelstrom, within the limit of a line, and readable for its receiver.
+//! Every line that a node sends must be well-formed for Maelstrom, within the limit of a line, and readable for its
+//! receiver.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -297,7 +298,7 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
         let arrival = self.now + self.min_latency + self.rng.up_to(self.max_latency.saturating_sub(self.min_latency));
 
         if dest.starts_with("lin-") {
-            let mut response = self.serve(&body);
+            let mut response = self.serve(&dest, &body);
             response["in_reply_to"] = body["msg_id"].clone();
             let line = format!("{}\n", envelope(&dest, &src, response)).into_bytes();
             let message = InTransit { to: node, line, is_from_service: true };
@@ -324,26 +325,26 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
         }
     }
 
-    /// Executes a request to lin-kv or lin-tso, and returns the response. A compare-and-set creates a missing key.
-    fn serve(&mut self, request: &Value) -> Value {
+    /// Executes a request to lin-kv or lin-tso, and returns the response.
+    fn serve(&mut self, service: &str, request: &Value) -> Value {
         let key = request["key"].to_string();
-        match request["type"].as_str() {
-            Some("ts") => {
+        match (service, request["type"].as_str()) {
+            ("lin-tso", Some("ts")) => {
                 self.next_timestamp += 1;
                 json!({"type": "ts_ok", "ts": self.next_timestamp - 1})
             }
-            Some("write") => {
+            ("lin-kv", Some("write")) => {
                 self.lin_kv.insert(key, request["value"].clone());
                 json!({"type": "write_ok"})
             }
-            Some("cas") if self.lin_kv.get(&key).is_some_and(|value| *value != request["from"]) => {
+            ("lin-kv", Some("cas")) if self.lin_kv.get(&key).is_some_and(|value| *value != request["from"]) => {
                 json!({"type": "error", "code": 22, "text": "differs"})
             }
-            Some("cas") => {
+            ("lin-kv", Some("cas")) if request["create_if_not_exists"] == true => {
                 self.lin_kv.insert(key, request["to"].clone());
                 json!({"type": "cas_ok"})
             }
-            _ => panic!("the mock services cannot execute {request}"),
+            _ => panic!("the mock of {service} cannot execute {request}"),
         }
     }
 

@@ -24,11 +24,13 @@ impl<N: Node<Options: Copy + Default>> Pair<N> {
     pub(crate) fn new() -> Self {
         let mut cluster = NodeCluster::under_maelstrom(2);
         cluster.advance(Duration::from_secs(3));
+        cluster.replies.clear();
         Self(cluster)
     }
 
     /// Sends a request and returns the type and the line of the reply. Exactly one reply must arrive within 3 s.
     pub(crate) fn request(&mut self, node: usize, fields: &str) -> (String, Vec<u8>) {
+        assert!(self.0.replies.is_empty(), "an earlier request has had a second reply");
         self.0.send_text(node, &format!(r#"{{{fields},"msg_id":1}}"#));
         let reply = self.0.reply_within(Duration::from_secs(3)).unwrap_or_else(|| panic!("no reply to {fields:.300}"));
         assert!(self.0.replies.is_empty(), "several replies to {fields:.300}");
