@@ -8,8 +8,18 @@ use crate::{ROOT, read_file};
 
 /// Returns the Markdown pages that these tests check.
 fn pages() -> Vec<PathBuf> {
-    let folders =
-        ["", ".github", "docs", "docs/design", "benches", "examples", "flamegraphs", "packaging", "tests", "tests/recordings"];
+    let folders = [
+        "",
+        ".github",
+        "docs",
+        "docs/design",
+        "benches",
+        "examples",
+        "flamegraphs",
+        "packaging",
+        "tests",
+        "tests/recordings",
+    ];
     let files = folders.iter().flat_map(|folder| fs::read_dir(Path::new(ROOT).join(folder)).into_iter().flatten());
     let pages: Vec<_> = files.filter_map(|file| Some(file.ok()?.path())).collect();
     pages.into_iter().filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect()

@@ -16,7 +16,7 @@ use test_support::run::Folder;
 const ROOT: &str = env!("REPOSITORY");
 
 /// The pages to check, each with the folder of the programs that it runs and quotes.
-const PAGES: [(&str, &str); 13] = [
+const PAGES: [(&str, &str); 15] = [
     ("README.md", "."),
     ("docs/getting-started.md", "examples/first_node"),
     ("docs/challenges.md", "examples/challenges"),
@@ -24,7 +24,9 @@ const PAGES: [(&str, &str); 13] = [
     ("docs/debugging.md", "examples/challenges"),
     ("docs/scenarios.md", "examples/challenges"),
     ("docs/verdicts.md", "."),
+    ("docs/judging.md", "."),
     ("docs/nodes.md", "."),
+    ("docs/design/gossip.md", "."),
     ("docs/swarm.md", "examples/challenges"),
     ("docs/faults.md", "examples/challenges"),
     ("docs/regression-tests.md", "examples/challenges"),

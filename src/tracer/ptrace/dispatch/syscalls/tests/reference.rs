@@ -28,17 +28,17 @@ fn rows(calls: &[Syscall]) -> String {
         if remark.is_empty() && matches!(support, "modeled" | "harmless") {
             continue;
         }
-        let cells = format!("{support} | {remark}");
+        let description = format!("{support} | {remark}");
         let name = format!("`{}`", signature.name);
-        match groups.iter_mut().find(|(other, _)| *other == cells) {
+        match groups.iter_mut().find(|(other, _)| *other == description) {
             Some((_, names)) => names.push(name),
-            None => groups.push((cells, vec![name])),
+            None => groups.push((description, vec![name])),
         }
     }
 
     let mut rows = String::new();
-    for (cells, names) in groups {
-        writeln!(rows, "| {} | {cells} |", names.join(", ")).expect("a string can grow");
+    for (description, names) in groups {
+        writeln!(rows, "| {} | {description} |", names.join(", ")).expect("a string can grow");
     }
     rows
 }
