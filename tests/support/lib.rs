@@ -1,7 +1,6 @@
 //! Helpers that several test programs share.
 //!
-//! The benchmarks include two of these files by their paths, because Cargo would build this crate's dependencies with
-//! fat LTO for them.
+//! The benchmarks include two of these files by their paths, so that they need not build this crate's dependencies.
 
 #![allow(
     missing_docs,
