@@ -26,15 +26,19 @@ const COMMANDS: [&str; 12] = [
 /// The line of an option or a workload is indented by at most this many spaces, and its further lines by more.
 const MAX_ENTRY_INDENT: usize = 6;
 
-/// Splits a help text into its headings, options and workloads. Blank lines are left out.
+/// Splits a help text into its options, its workloads, and its headings and paragraphs, which are not indented.
 fn entries(help: &str) -> Vec<String> {
     let mut entries: Vec<String> = Vec::new();
-    for line in help.split_inclusive('\n').filter(|line| !line.trim().is_empty()) {
-        let indent = line.len() - line.trim_start().len();
+    let mut is_in_paragraph = false;
+    for line in help.split_inclusive('\n') {
+        let indent = line.len() - line.trim_start_matches(' ').len();
+        let is_blank = line.trim().is_empty();
         match entries.last_mut() {
-            Some(entry) if indent > MAX_ENTRY_INDENT => entry.push_str(line),
+            _ if is_blank => {}
+            Some(entry) if indent > MAX_ENTRY_INDENT || is_in_paragraph && indent == 0 => entry.push_str(line),
             _ => entries.push(line.to_owned()),
         }
+        is_in_paragraph = indent == 0 && !is_blank;
     }
     entries
 }
@@ -46,11 +50,12 @@ fn swarm_section() -> String {
     let mut text = String::new();
     let mut heading = None;
     for entry in entries(&help("swarm")) {
-        let is_indented = entry.starts_with(' ');
-        if !is_indented && entry.ends_with(":\n") {
-            // A heading is written only if an entry follows it.
+        if entry.ends_with(":\n") && !entry.starts_with(' ') {
+            // A heading is written only if one of its entries remains.
             heading = Some(entry);
-        } else if is_indented && entries_of_test.contains(&collapse_whitespace(&entry)) {
+        } else if !entry.starts_with(' ') {
+            write!(text, "\n{entry}").expect("a string can grow");
+        } else if entries_of_test.contains(&collapse_whitespace(&entry)) {
             let option = entry.split_whitespace().take(2).find(|word| word.starts_with("--"));
             shared_options.extend(option.map(|name| format!("`{name}`")));
         } else {
@@ -61,7 +66,7 @@ fn swarm_section() -> String {
         }
     }
     let shared: Vec<_> = shared_options.chunks(5).map(|names| names.join(", ")).collect();
-    format!("```text\n{text}```\n\nThe workloads and these options are those of `test`:\n{}.\n", shared.join(",\n"))
+    format!("```text{text}```\n\nThe workloads and these options are those of `test`:\n{}.\n", shared.join(",\n"))
 }
 
 #[test]
