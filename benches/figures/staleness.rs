@@ -64,8 +64,8 @@ fn row_cells(max_staleness_ms: Option<u64>, held: &[Metrics], free: &[Metrics]) 
     cells
 }
 
-/// Returns the minimum number of messages per operation for a two-hop protocol, as derived in `docs/design/gossip.md`, or
-/// `None` if the limit leaves no time for two hops.
+/// Returns the minimum number of messages per operation for a two-hop protocol, as derived in `docs/design/gossip.md`,
+/// or `None` if the limit leaves no time for two hops.
 fn lower_bound(max_staleness_ms: u64) -> Option<f64> {
     const MIN_PERIOD_MS: f64 = 50.0;
     let period = f64::from(u32::try_from(max_staleness_ms).ok()?) - 2.0 * LATENCY_MS;

@@ -55,6 +55,6 @@ fn an_unknown_flamegraph_is_an_error_that_lists_the_names() {
         let mut record = tools::command(std::path::Path::new(crate::ROOT).join("flamegraphs/record"));
         let output = record.args(["hub", name]).output().expect("run the script");
         let error = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && error.contains("the names are: echo gossip-merge hub"), "{error}");
+        assert!(!output.status.success() && error.contains("the names are: echo async-echo"), "{error}");
     }
 }
