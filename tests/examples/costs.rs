@@ -28,7 +28,7 @@ fn a_borrowed_reply_and_a_borrowed_batch_need_no_allocation() {
     let values: String = (0..100).map(broadcast).collect();
     for (example, request) in [
         ("single_node_broadcast", line("c1", "n0", r#"{"type":"read","msg_id":1}"#)),
-        ("broadcast_with_callbacks", line("n1", "n0", r#"{"type":"gossip","batch":[1,2,3]}"#)),
+        ("broadcast_with_callbacks", line("n1", "n0", r#"{"type":"gossip","batch":[1,2,3],"log_length":3}"#)),
     ] {
         let [few, many] = [1000, 2000].map(|repeats| allocations(example, &values, &request, repeats));
         assert!(many < few + 10, "{example} has {few} allocations for 1,000 requests, and {many} for 2,000");

@@ -53,12 +53,18 @@ struct Example {
     request_before_pause: Option<&'static str>,
 }
 
-const EXAMPLES: [Example; 14] = [
+const EXAMPLES: [Example; 15] = [
     Example { name: "first_node", workload: "echo", further_faults: &[DUPLICATION, KILL], request_before_pause: None },
     // This node's timer lasts only 50 ms.
     Example { name: "timer", workload: "echo", further_faults: &[DUPLICATION, KILL], request_before_pause: None },
     Example {
         name: "batched_gossip",
+        workload: "broadcast",
+        further_faults: &[DUPLICATION, PAUSE],
+        request_before_pause: Some(r#"{"type":"read"}"#),
+    },
+    Example {
+        name: "broadcast_with_callbacks",
         workload: "broadcast",
         further_faults: &[DUPLICATION, PAUSE],
         request_before_pause: Some(r#"{"type":"read"}"#),
@@ -208,5 +214,6 @@ fn every_rust_example_is_in_the_table() {
             found.insert(path.file_stem().expect("the entry has a name").to_string_lossy().into_owned());
         }
     }
+    assert!(found.remove("benchmark"), "the benchmark is the only example that is not a node");
     assert_eq!(found, EXAMPLES.iter().map(|example| example.name.to_owned()).collect());
 }
