@@ -34,13 +34,13 @@ pub(crate) fn given_folder() -> Option<PathBuf> {
     Some(root.expect("the repository has a lock file").join(folder))
 }
 
-/// Returns the path to one of our nodes, to `examples/NAME`, or to `interface-NAME` of `benches/interfaces`.
+/// Returns the path to one of our nodes, or to `examples/NAME`, which may be a program of `benches/interfaces`.
 /// Builds the program, unless a [folder is given](given_folder).
 pub(crate) fn node(name: &str) -> PathBuf {
     if let Some(folder) = given_folder() {
         return folder.join(name);
     }
-    let mut arguments = if name.starts_with("interface-") {
+    let mut arguments = if name.starts_with("examples/interface-") {
         vec!["--package", "interfaces"]
     } else {
         vec!["--package", "gossip-gloomers", "--no-default-features", "--features", "nodes"]

@@ -48,11 +48,11 @@ impl Interface {
             (Self::BuiltIn, "generate") => Some("unique-ids"),
             (Self::Readme, "echo") => Some("examples/first_node"),
             (Self::BuiltIn | Self::Readme, _) | (_, "counter") => None,
-            (Self::Requests, _) => Some("interface-requests"),
-            (Self::Serde, _) => Some("interface-serde"),
-            (Self::Async, _) => Some("interface-async"),
-            (Self::Tagged, _) => Some("interface-tagged"),
-            (Self::Value, _) => Some("interface-value"),
+            (Self::Requests, _) => Some("examples/interface-requests"),
+            (Self::Serde, _) => Some("examples/interface-serde"),
+            (Self::Async, _) => Some("examples/interface-async"),
+            (Self::Tagged, _) => Some("examples/interface-tagged"),
+            (Self::Value, _) => Some("examples/interface-value"),
         }
     }
 }
