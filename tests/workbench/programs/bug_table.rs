@@ -55,7 +55,8 @@ const BUGS: [Bug; 8] = [
         challenge: Some("3b"),
         kind: "workload:lost",
         finding: "value",
-        hints: &["value not forwarded"],
+        // No broken broadcast node resends a value, which shows if a swarm draws a loss.
+        hints: &["value not forwarded", "dropped message not retried"],
         edits: &["forwards", "timer"],
         untestable: &[],
     },
@@ -65,7 +66,7 @@ const BUGS: [Bug; 8] = [
         challenge: None,
         kind: "flood",
         finding: "flood",
-        hints: &[],
+        hints: &["dropped message not retried"],
         edits: &["random", "forwards"],
         untestable: &[],
     },
