@@ -171,18 +171,13 @@ impl ShrinkStart {
 /// if its best plan is not known to fail.
 fn complete_search(mut search: Search<'_>, original: &TestConfig) -> Option<Shrunk> {
     let operations_before = search.operations();
-    let gains_before = search.gains;
     let latency_threshold = run_search(&mut search, original).ok()?;
-
-    // If no variant failed, the result is the recorded plan, which has never run. It may pass in real time, or if
-    // the failure is statistical, because a plan with very few operations of a type is judged more leniently.
-    let has_failing_variant = search.gains != gains_before;
-    let recording_may_pass = !original.virtual_time || search.rules.is_statistical;
-    if recording_may_pass && !has_failing_variant {
-        return None;
-    }
-
     search.settle_idle_steps();
+
+    // A recording repeats the events of its run, but may still pass, because a plan is judged more leniently.
+    if search.best.source == PlanSource::Recording {
+        search.trials.run_beyond_limits(&search.best.config)?;
+    }
     Some(Shrunk::from_search(search, operations_before, latency_threshold))
 }
 
@@ -194,6 +189,7 @@ fn run_search(search: &mut Search<'_>, original: &TestConfig) -> Searched<Option
         if !search.rules.is_statistical {
             try_guesses(search)?;
         }
+        search.trials.early_stop = Some(EarlyStop::RealTime);
         return Ok(None);
     }
 
@@ -210,7 +206,6 @@ fn try_guesses(search: &mut Search<'_>) -> Searched {
     let runs = guesses.len();
     search.restart_from(guesses)?;
     search.trials.runs = runs;
-    search.trials.early_stop = Some(EarlyStop::RealTime);
     Ok(())
 }
 

@@ -53,6 +53,8 @@ pub struct Reproduction {
     pub stale_times: BTreeMap<usize, Duration>,
     /// The facts for a regression test. They are kept only in real time, where a further run would take long.
     pub(crate) target: Option<RegressionTarget>,
+    /// The origin of the plan in `config`.
+    pub(super) source: PlanSource,
     /// The sort key of `config`.
     pub(super) complexity: Complexity,
     /// The indices of the steps of `config` that are faults and had no effect.
@@ -128,6 +130,7 @@ impl Reproduction {
             target: None,
 
             // The test that is reported if this run stays the best.
+            source,
             complexity: Complexity::of(&kept_test),
             idle_steps: idle_steps(run, &kept_test),
             stale_times: stale_times(run, &kept_test),

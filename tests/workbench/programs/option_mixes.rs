@@ -267,6 +267,24 @@ fn a_failure_under_ordered_delivery_is_shrunk_under_ordered_delivery() {
 }
 
 #[test]
+fn a_failure_that_a_plan_excuses_gets_no_plan() {
+    // So few transactions seldom depend on each other, which fails a test but not its plan. The model has no checker,
+    // so the plan's verdict is unknown rather than valid.
+    let options = "-w txn-rw-register --virtual-time --node-count 3 --time-limit 1 --rate 2 --max-txn-length 1 \
+                   --consistency-models view-serializable --experiments 5";
+    let mut failures = 0;
+    for seed in 1..=5 {
+        let base = format!("{options} --seed {seed}");
+        let mut mix = Mix { seed, folder: Folder::new(), base, drawn: Vec::new() };
+        if mix.follow_test() {
+            assert!(!mix.latest_run().join("cause.toml").exists(), "seed {seed} has a plan");
+            failures += 1;
+        }
+    }
+    assert!(failures > 0);
+}
+
+#[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn the_next_steps_work_after_thousands_of_mixes() {
     follow_mixes(3_000, None);
