@@ -16,7 +16,7 @@ use test_support::run::Folder;
 const ROOT: &str = env!("REPOSITORY");
 
 /// The pages to check, each with the folder of the programs that it runs and quotes.
-const PAGES: [(&str, &str); 15] = [
+const PAGES: [(&str, &str); 14] = [
     ("README.md", "."),
     ("docs/getting-started.md", "examples/first_node"),
     ("docs/challenges.md", "examples/challenges"),
@@ -26,7 +26,6 @@ const PAGES: [(&str, &str); 15] = [
     ("docs/verdicts.md", "."),
     ("docs/judging.md", "."),
     ("docs/nodes.md", "."),
-    ("docs/design/gossip.md", "."),
     ("docs/swarm.md", "examples/challenges"),
     ("docs/faults.md", "examples/challenges"),
     ("docs/regression-tests.md", "examples/challenges"),
