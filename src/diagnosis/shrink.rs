@@ -163,22 +163,17 @@ impl ShrinkStart {
                 return None;
             }
         }
-        complete_search(search, &config)
-    }
-}
 
-/// Runs a search for the failure of the `original` test to its end. Returns `None` if it was aborted in real time, or
-/// if its best plan is not known to fail.
-fn complete_search(mut search: Search<'_>, original: &TestConfig) -> Option<Shrunk> {
-    let operations_before = search.operations();
-    let latency_threshold = run_search(&mut search, original).ok()?;
-    search.settle_idle_steps();
+        let operations_before = search.operations();
+        let latency_threshold = run_search(&mut search, &config).ok()?;
+        search.settle_idle_steps();
 
-    // A recording repeats the events of its run, but may still pass, because a plan is judged more leniently.
-    if search.best.source == PlanSource::Recording {
-        search.trials.run_beyond_limits(&search.best.config)?;
+        // A recording repeats the events of its run, but may still pass, because a plan is judged more leniently.
+        if search.best.source == PlanSource::Recording && !tester.fails_as_plan(&search.best.config) {
+            return None;
+        }
+        Some(Shrunk::from_search(search, operations_before, latency_threshold))
     }
-    Some(Shrunk::from_search(search, operations_before, latency_threshold))
 }
 
 /// Shrinks `search.best`: with all passes in virtual time, or with only a few guesses in real time. Returns the latency
@@ -237,6 +232,20 @@ impl VariantTester<'_> {
             Trial::Other
         };
         Ok((trial, cost))
+    }
+
+    /// Runs a recorded plan without a limit on work, and returns whether it has the wanted kind of failure. Returns
+    /// `false` if the run is canceled, or if the plan is for real time, where a whole test would take too long.
+    fn fails_as_plan(&self, plan: &TestConfig) -> bool {
+        if !plan.virtual_time {
+            return false;
+        }
+        (self.settings.before_run)(plan);
+
+        let test = TestConfig { expects_flood: self.rules.expects_flood, ..plan.clone() };
+        let ends_run = |kind: &FailureKind, _: &Failure| self.ends_run(plan, kind);
+        let Ok(run) = run_and_judge(&test, None, &ends_run, self.settings.is_canceled) else { return false };
+        self.has_usable_failure(plan, &run)
     }
 
     /// Returns whether a run has the wanted kind of failure. In virtual time, only a run that can be replayed counts.

@@ -53,7 +53,7 @@ pub struct Reproduction {
     pub stale_times: BTreeMap<usize, Duration>,
     /// The facts for a regression test. They are kept only in real time, where a further run would take long.
     pub(crate) target: Option<RegressionTarget>,
-    /// The origin of the plan in `config`.
+    /// Whether `config` comes from a variant that has failed as a plan, or only records a test.
     pub(super) source: PlanSource,
     /// The sort key of `config`.
     pub(super) complexity: Complexity,

@@ -267,21 +267,20 @@ fn a_failure_under_ordered_delivery_is_shrunk_under_ordered_delivery() {
 }
 
 #[test]
-fn a_failure_that_a_plan_excuses_gets_no_plan() {
-    // So few transactions seldom depend on each other, which fails a test but not its plan. The model has no checker,
-    // so the plan's verdict is unknown rather than valid.
-    let options = "-w txn-rw-register --virtual-time --node-count 3 --time-limit 1 --rate 2 --max-txn-length 1 \
-                   --consistency-models view-serializable --experiments 5";
-    let mut failures = 0;
-    for seed in 1..=5 {
-        let base = format!("{options} --seed {seed}");
-        let mut mix = Mix { seed, folder: Folder::new(), base, drawn: Vec::new() };
-        if mix.follow_test() {
-            assert!(!mix.latest_run().join("cause.toml").exists(), "seed {seed} has a plan");
-            failures += 1;
-        }
+fn no_printed_command_replays_a_plan_that_excuses_the_failure() {
+    // So few transactions seldom depend on each other. The model has no checker, so the plan is unknown, not valid.
+    let empty_graph = "-w txn-rw-register --time-limit 1 --rate 2 --max-txn-length 1 \
+                       --consistency-models view-serializable";
+    let lost_quorum = "-w txn-list-append --time-limit 4 --rate 10 --concurrency 2n --warm-up 3 --durable=false \
+                       --nemesis kill --nemesis-interval 0.2 --availability majority";
+
+    for options in [empty_graph, lost_quorum] {
+        let has_failure = (1..=20).any(|seed| {
+            let base = format!("{options} --virtual-time --node-count 3 --experiments 5 --seed {seed}");
+            Mix { seed, folder: Folder::new(), base, drawn: Vec::new() }.follow_test()
+        });
+        assert!(has_failure, "no seed fails with {options}");
     }
-    assert!(failures > 0);
 }
 
 #[test]
