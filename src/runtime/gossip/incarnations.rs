@@ -84,6 +84,9 @@ impl Replica {
             // The new process knows neither this follower nor the old schedule.
             self.slots = None;
             self.ping(node, now);
+        } else {
+            // The new process may be missing any operation.
+            self.schedule_update(node, now);
         }
     }
 

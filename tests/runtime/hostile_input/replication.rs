@@ -9,7 +9,8 @@ use serde_json::json;
 use test_support::bare_node::EPOCH;
 use test_support::cluster::{NodeCluster, links};
 use test_support::gossip_meta::{Label, Meta};
-use test_support::host::line;
+use test_support::host::{Host, line};
+use test_support::protocol::SentMessage;
 
 /// Returns a cluster of three in which only `n0` and `n1` are running.
 fn pair() -> NodeCluster<Broadcast> {
@@ -118,4 +119,43 @@ fn operations_after_a_gap_are_forwarded_even_at_the_maximum_nesting_depth() {
     pair.deliver(0, line("n2", "n0", &ops).as_bytes());
     pair.advance(Duration::from_secs(20));
     assert_eq!(read(&mut pair, 1), format!("[{deepest},7]"));
+}
+
+/// Returns whether one of the `sent` messages carries the value 7 to `node`.
+fn has_value_for(node: &str, sent: &[SentMessage]) -> bool {
+    sent.iter().any(|message| message.dest == node && message.body.get("ops").is_some_and(|ops| ops == "[7]"))
+}
+
+#[test]
+fn a_lost_value_is_resent_to_a_node_that_starts_to_follow_without_acknowledging_anything() {
+    // The first hub also takes a node for its follower if that node names a parent outside the cluster.
+    for parent in [0, 3] {
+        let mut hub = Host::<Broadcast>::started();
+        let follows = |age, parent| {
+            line("n1", "n0", &gossip(&Meta { age, ..Meta::default() }, &format!(r#""follows":{parent}"#)))
+        };
+
+        // As a hub of its own, n1 gets the value in a message that has no timeout.
+        hub.deliver(&line("c1", "n0", r#"{"type":"broadcast","message":7,"msg_id":1}"#));
+        hub.deliver(&follows(1_000, 1));
+        assert!((0..200).any(|_| has_value_for("n1", &hub.advance(Duration::from_millis(10)))));
+
+        hub.deliver(&follows(2_000, parent));
+        assert!(has_value_for("n1", &hub.advance(Duration::from_secs(5))), "n1 follows {parent}");
+    }
+}
+
+#[test]
+fn a_node_gets_the_values_again_if_a_label_without_operations_says_that_it_has_restarted() {
+    let mut hub = Host::<Broadcast>::started();
+    hub.deliver(&line("c1", "n0", r#"{"type":"broadcast","message":7,"msg_id":1}"#));
+    let holds_value = gossip(&Meta { age: 1_000, ..Meta::default() }, r#""follows":0,"have":[[0,0,2]]"#);
+    for node in ["n1", "n2"] {
+        hub.deliver(&line(node, "n0", &holds_value));
+    }
+    assert!(!has_value_for("n2", &hub.advance(Duration::from_secs(5))));
+
+    let labels = vec![Label { node: 2, incarnation: 1, first: 1, count: 1 }].into();
+    hub.deliver(&line("n1", "n0", &gossip(&Meta { age: 2_000, labels, ..Meta::default() }, r#""ops":[]"#)));
+    assert!(has_value_for("n2", &hub.advance(Duration::from_secs(1))));
 }
