@@ -149,6 +149,8 @@ fn a_lost_value_is_resent_to_a_node_that_starts_to_follow_without_acknowledging_
 fn a_node_gets_the_values_again_if_a_label_without_operations_says_that_it_has_restarted() {
     let mut hub = Host::<Broadcast>::started();
     hub.deliver(&line("c1", "n0", r#"{"type":"broadcast","message":7,"msg_id":1}"#));
+    // The digests come after the hub's first messages, so that the hub has nothing left to wait for.
+    hub.advance(Duration::from_millis(10));
     let holds_value = gossip(&Meta { age: 1_000, ..Meta::default() }, r#""follows":0,"have":[[0,0,2]]"#);
     for node in ["n1", "n2"] {
         hub.deliver(&line(node, "n0", &holds_value));
