@@ -214,15 +214,8 @@ struct VariantTester<'a> {
 impl VariantTester<'_> {
     /// Runs a variant within `max_work`, and returns its result and its cost.
     fn try_variant(&self, config: &TestConfig, max_work: u64) -> Result<(Trial<Reproduction>, Cost), Unfinished> {
-        (self.settings.before_run)(config);
-
-        let skips_post_checks = self.may_skip_post_checks(config);
-        let variant = TestConfig { expects_flood: self.rules.expects_flood, skips_post_checks, ..config.clone() };
-        let ends_run = |kind: &FailureKind, _: &Failure| self.ends_run(config, kind);
-        let run = run_and_judge(&variant, Some(max_work), &ends_run, self.settings.is_canceled)?;
-
-        let cost = Cost { work: run.outcome.work, startup_work: run.outcome.startup_work };
-        (self.settings.after_run)(cost);
+        let variant = TestConfig { skips_post_checks: self.may_skip_post_checks(config), ..config.clone() };
+        let (run, cost) = self.run(&variant, Some(max_work))?;
 
         let trial = if self.has_usable_failure(config, &run) {
             self.confirm_failure(config, run)?
@@ -240,12 +233,21 @@ impl VariantTester<'_> {
         if !plan.virtual_time {
             return false;
         }
-        (self.settings.before_run)(plan);
-
-        let test = TestConfig { expects_flood: self.rules.expects_flood, ..plan.clone() };
-        let ends_run = |kind: &FailureKind, _: &Failure| self.ends_run(plan, kind);
-        let Ok(run) = run_and_judge(&test, None, &ends_run, self.settings.is_canceled) else { return false };
+        let Ok((run, _)) = self.run(plan, None) else { return false };
         self.has_usable_failure(plan, &run)
+    }
+
+    /// Runs and judges a test, and reports the run to the caller of the search.
+    fn run(&self, config: &TestConfig, max_work: Option<u64>) -> Result<(JudgedRun, Cost), Unfinished> {
+        (self.settings.before_run)(config);
+
+        let test = TestConfig { expects_flood: self.rules.expects_flood, ..config.clone() };
+        let ends_run = |kind: &FailureKind, _: &Failure| self.ends_run(config, kind);
+        let run = run_and_judge(&test, max_work, &ends_run, self.settings.is_canceled)?;
+
+        let cost = Cost { work: run.outcome.work, startup_work: run.outcome.startup_work };
+        (self.settings.after_run)(cost);
+        Ok((run, cost))
     }
 
     /// Returns whether a run has the wanted kind of failure. In virtual time, only a run that can be replayed counts.
