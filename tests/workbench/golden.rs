@@ -98,7 +98,6 @@ fn the_cause_of_a_failure_is_unchanged() {
 }
 
 #[test]
-#[ignore = "slow: run by .ci/thorough"]
 fn verdicts_on_recorded_histories_are_unchanged() {
     for run in recordings::runs() {
         let line = format!("check history.edn -w {} --verbose", run.workload());
