@@ -192,18 +192,22 @@ fn the_lock_service_has_one_holder_under_partitions_and_kills() {
         .0
         .shell("go build -o client examples/workloads/client.go examples/workloads/lock_service.go")
         .expect_status(0);
-    let lock = "-w mutex --client ./client --bin ./service --concurrency 3 --rate 20 --time-limit 30 \
-                --client-timeout 0.5 --nemesis partition,kill";
+    let lock = "-w mutex --client ./client --concurrency 3 --rate 20 --time-limit 30 --client-timeout 0.5 \
+                --nemesis partition,kill";
     for seed in 1..=10 {
         let interval = if seed % 2 == 0 { 1 } else { 3 };
-        folder.test(&format!("{lock} --node-count 3 --durable --nemesis-interval {interval} --seed {seed}"), 0);
+        let cluster = "--bin ./service --node-count 3 --durable";
+        folder.test(&format!("{lock} {cluster} --nemesis-interval {interval} --seed {seed}"), 0);
         let history = folder.stored("history.edn");
         let (_, after_a_kill) = history.split_once(":f :kill").expect("the test has a kill");
         let acquired = after_a_kill.lines().filter(|line| line.contains(":type :ok") && line.contains(":f :acquire"));
         assert!(acquired.count() >= 10, "seed {seed} made little progress");
     }
-    // The same client must notice a broken service: a single node without a disk forgets the holder.
-    let report = folder.test(&format!("{lock} --node-count 1 --durable=false --nemesis-interval 0.5 --seed 1"), 1);
+    // The same client must notice a broken service: a single node that gets an empty disk at each start forgets the
+    // holder. A node without a disk would not do, because it finds out that it has run before and refuses to serve.
+    let forgetful = r#"exec "$(dirname "$0")/service" --data-dir "$GLOOMERS_NODE_DIR/$$""#;
+    executables::script(&folder.0.path().join("forgetful"), forgetful);
+    let report = folder.test(&format!("{lock} --bin ./forgetful --node-count 1 --nemesis-interval 0.5 --seed 1"), 1);
     folder.assert_shown(&report, "two-holders");
 }
 
