@@ -28,38 +28,37 @@ fn etcd(seed: u64, options: &str, arguments: &[&Path]) -> Option<Run> {
 
 /// Asserts that a one-minute test with `options` and [`FAULTS`] is valid.
 ///
-/// If a majority is down nearly all the time, no `cas` succeeds, which Maelstrom treats as invalid. In that case only,
-/// the test is rerun for three minutes.
+/// If a majority is down nearly all the time, some or all types of operation never succeed, which Maelstrom treats as
+/// invalid. In that case only, the test is rerun for three minutes.
 fn assert_valid(node: &Path, seed: u64, options: &str) {
     let after = |seconds: u32| run(node, seed, &format!("{options} {FAULTS} --time-limit {seconds}"), &[]);
     let mut run = after(60);
-    if failed_only_for_lack_of_cas(&run.results) {
+    if failed_only_for_lack_of_successes(&run.results) {
         run = after(180);
     }
     assert!(run.status == 0 && run.is_deterministic(), "{}", run.stdout);
 }
 
-/// Returns whether the stats check is the only failed check, and failed only because no `cas` succeeded.
-fn failed_only_for_lack_of_cas(results: &str) -> bool {
+/// Returns whether the stats check is the only failed check. It fails if a type of operation never succeeded.
+fn failed_only_for_lack_of_successes(results: &str) -> bool {
     let results: Json = serde_json::from_str(results).unwrap_or_default();
-    let failed = |checks: &Json| -> Vec<String> {
-        let checks = checks.as_object().into_iter().flatten();
-        let failed = checks.filter(|(_, check)| check.get("valid").is_some_and(|valid| valid != true));
-        failed.map(|(name, _)| name.clone()).collect()
-    };
-    failed(&results) == ["stats"] && failed(&results["stats"]["by-f"]) == ["cas"]
+    let checks = results.as_object().into_iter().flatten();
+    let failed = checks.filter(|(_, check)| check.get("valid").is_some_and(|valid| valid != true));
+    failed.map(|(name, _)| name).eq(["stats"])
 }
 
 #[test]
-fn only_a_run_without_a_successful_cas_is_retried() {
+fn only_a_run_that_merely_lacks_successes_is_retried() {
     let results = |workload: Json, read: bool| {
         let stats = json!({"valid": false, "by-f": {"cas": {"valid": false}, "read": {"valid": read}}});
         json!({"valid": false, "stats": stats, "workload": {"valid": workload}}).to_string()
     };
-    assert!(failed_only_for_lack_of_cas(&results(true.into(), true)));
+    for starved in [results(true.into(), true), results(true.into(), false)] {
+        assert!(failed_only_for_lack_of_successes(&starved), "{starved}");
+    }
     let crashed = String::new();
-    for other in [results(false.into(), true), results("unknown".into(), true), results(true.into(), false), crashed] {
-        assert!(!failed_only_for_lack_of_cas(&other), "{other}");
+    for other in [results(false.into(), true), results("unknown".into(), true), crashed] {
+        assert!(!failed_only_for_lack_of_successes(&other), "{other}");
     }
 }
 
