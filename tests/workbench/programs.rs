@@ -34,6 +34,7 @@ mod old_answers;
 mod one_verdict;
 mod option_mixes;
 mod outputs;
+mod outside_kills;
 mod overlap;
 mod own_messages;
 mod pages;

@@ -55,6 +55,12 @@ impl Tracer {
             }
             self.remove_thread(thread);
         }
+        // A thread has no record if the process was killed while it created that thread.
+        for tid in thread_ids(pid) {
+            if tid != pid {
+                self.reap_tid(tid)?;
+            }
+        }
         // The thread group's leader comes last, because it cannot be reaped before the other threads.
         let status = self.reap_tid(pid)?;
         self.on_end(process, status)
@@ -64,6 +70,7 @@ impl Tracer {
     fn reap_tid(&mut self, tid: pid_t) -> io::Result<c_int> {
         let status = await_termination(tid)?;
         self.by_tid.remove(&tid);
+        self.early.remove(&tid);
         Ok(status)
     }
 
@@ -133,14 +140,22 @@ impl Tracer {
     }
 }
 
+/// Lists the threads of a process that have not been reaped. A process that is gone has none.
+fn thread_ids(pid: pid_t) -> Vec<pid_t> {
+    let Ok(entries) = std::fs::read_dir(format!("/proc/{pid}/task")) else { return Vec::new() };
+    entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
+}
+
 /// Resumes an exiting thread until it has terminated, and returns its wait status. A thread that no longer exists
 /// counts as killed by `SIGKILL`.
 fn await_termination(tid: pid_t) -> io::Result<c_int> {
-    while let Some(status) = await_status(tid)? {
+    loop {
+        // This comes before the first wait too. After a kill, a wait for another kind of stop may have taken the
+        // thread's last one, which the kernel does not report again.
+        system::resume(tid, Until::NextEvent, 0).or_else(ignore_no_such_thread)?;
+        let Some(status) = await_status(tid)? else { return Ok(libc::SIGKILL) };
         if !libc::WIFSTOPPED(status) {
             return Ok(status);
         }
-        system::resume(tid, Until::NextEvent, 0).or_else(ignore_no_such_thread)?;
     }
-    Ok(libc::SIGKILL)
 }

@@ -65,6 +65,13 @@ impl Tracer {
 
             // Without a sample, the thread has exited, which a later wait reports.
             let Some(sample) = self.scheduler_sample(thread) else { continue };
+            // A leader ends without a handled stop only if its process was killed. No wait reports that until all other
+            // threads are reaped.
+            let Thread { tid, process, .. } = self.threads[thread];
+            if sample.is_zombie() && tid == self.processes[process].pid {
+                self.reap_process(process)?;
+                return Ok(None);
+            }
             watch.record(&sample);
             self.sample_cpu(thread);
             if watch.stays_asleep() {

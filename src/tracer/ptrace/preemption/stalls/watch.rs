@@ -13,9 +13,10 @@ use crate::ptrace::host::proc_text::read_proc_text;
 pub(crate) const SPIN_CPU: Duration = Duration::from_millis(100);
 /// The number of consecutive checks that must find a thread asleep in the kernel before the tracer moves on without it.
 const ASLEEP_CHECKS: u32 = 2;
-/// The letters in `/proc/PID/stat` for interruptible and uninterruptible sleep.
+/// The letters in `/proc/PID/stat` for interruptible sleep, uninterruptible sleep, and a thread that has terminated.
 const ASLEEP: char = 'S';
 const IN_DEVICE_WAIT: char = 'D';
+const ZOMBIE: char = 'Z';
 
 /// The signs of a stall that a running thread has shown since it was resumed.
 pub(super) struct StallWatch {
@@ -112,6 +113,10 @@ impl SchedulerSample {
 
     pub(super) const fn is_asleep(&self) -> bool {
         self.state == ASLEEP
+    }
+
+    pub(super) const fn is_zombie(&self) -> bool {
+        self.state == ZOMBIE
     }
 }
 
