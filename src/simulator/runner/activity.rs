@@ -40,10 +40,19 @@ pub struct Activity(u64);
 impl Activity {
     /// Begins an activity with a name such as "checking the history".
     pub fn begin(name: impl Into<String>) -> Self {
+        Self::add(name.into(), None)
+    }
+
+    /// Begins an activity that passes its progress, and that of the activities within it, to `display`.
+    pub fn shown_by(name: impl Into<String>, display: impl Fn(&str) + Send + 'static) -> Self {
+        Self::add(name.into(), Some(Box::new(display)))
+    }
+
+    fn add(name: String, display: Option<Display>) -> Self {
         let mut entries = entries();
         let began = Instant::now();
         let id = entries.last().map_or(0, |last| last.id + 1);
-        entries.push(ActivityEntry { id, name: name.into(), began, silent_until: began, display: None });
+        entries.push(ActivityEntry { id, name, began, silent_until: began, display });
         Self(id)
     }
 
@@ -53,19 +62,11 @@ impl Activity {
         Self::begin(name)
     }
 
-    /// Passes the progress of this activity, and of the activities within it, to `display`.
-    pub fn shown_by(self, display: impl Fn(&str) + Send + 'static) -> Self {
-        self.edit(|entry| entry.display = Some(Box::new(display)));
-        self
-    }
-
     /// Skips the next update, because the phase has just shown its own progress.
     pub fn postpone(&self) {
-        self.edit(|entry| entry.silent_until = Instant::now() + 2 * MIN_INTERVAL);
-    }
-
-    fn edit(&self, change: impl FnOnce(&mut ActivityEntry)) {
-        change(entries().iter_mut().find(|entry| entry.id == self.0).expect("the activity has not ended"));
+        let mut entries = entries();
+        let entry = entries.iter_mut().find(|entry| entry.id == self.0).expect("the activity has not ended");
+        entry.silent_until = Instant::now() + 2 * MIN_INTERVAL;
     }
 }
 

@@ -191,9 +191,9 @@ fn run_all(
 /// Announces that a challenge is running, until the result is dropped. If the terminal can erase that line, it then
 /// disappears.
 fn begin_activity(plan: &Plan, challenge: &Challenge, submission: &Submission) -> Activity {
-    let activity = Activity::begin(format!("running challenge {}{}", challenge.name, plan.owner_clause(submission)));
-    let Some(status_line) = notes::create_bar(None, "{wide_msg}") else { return activity };
-    activity.shown_by(move |line| status_line.set_message(one_line(line).into_owned()))
+    let name = format!("running challenge {}{}", challenge.name, plan.owner_clause(submission));
+    let Some(status_line) = notes::create_bar(None, "{wide_msg}") else { return Activity::begin(name) };
+    Activity::shown_by(name, move |line| status_line.set_message(one_line(line).into_owned()))
 }
 
 /// A note, the challenges that have it, and the submissions that have it in exactly those challenges.

@@ -234,12 +234,12 @@ impl<'a> TestProgress<'a> {
             return;
         }
 
-        let activity = Activity::begin(phase_name(self.phase));
+        let name = phase_name(self.phase);
         // The bar is gone in the last phase.
         let visible_bar = if self.phase == Phase::Ending { None } else { self.bar.clone() };
         self.activity = match visible_bar {
-            Some(bar) => Some(activity.shown_by(move |line| bar.set_message(line.to_owned()))),
-            None => Some(activity),
+            Some(bar) => Some(Activity::shown_by(name, move |line| bar.set_message(line.to_owned()))),
+            None => Some(Activity::begin(name)),
         };
     }
 

@@ -149,7 +149,7 @@ fn search(
     // The tracer relies on every thread blocking SIGCHLD.
     block_sigchld();
     let bar = create_bar(options);
-    let _activity = Activity::begin("searching for the cause").shown_by(status_printer(!bar.is_hidden(), findings));
+    let _activity = Activity::shown_by("searching for the cause", status_printer(!bar.is_hidden(), findings));
 
     let settings = Settings {
         limits,
