@@ -138,7 +138,8 @@ fn after_a_signal_the_files_have_the_finished_grades_and_the_other_runs_as_skipp
         command.arg("challenges").args(options.split(' ')).env("GLOOMERS_GRACE_PERIOD", grace);
         let gloomers = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
         let read = |file: &str| std::fs::read_to_string(folder.join(file)).unwrap_or_default();
-        poll_until("the first grade", || read("all.json").contains(r#""result":"met""#).then_some(()));
+        // The XML file is written last. Without a grace period, the process may end between two files.
+        poll_until("the first grade", || (read("all.xml").matches("<skipped").count() == 2).then_some(()));
         kill_process(Pid::from_child(&gloomers), signal).expect("the command is running");
         assert_eq!(Outcome::wait_for(gloomers).status, 130);
 
