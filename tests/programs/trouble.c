@@ -41,6 +41,18 @@ static void *drain(void *_) {
     return 0;
 }
 
+static int held_lock;
+
+// Wakes the main thread, computes while that thread exits, and later executes the program `arguments[0]`.
+static void *outlive_main_thread(void *arguments) {
+    usleep(1000);
+    flock(held_lock, LOCK_UN);
+    for (volatile long i = 0; i < 200000000; i++) {}
+    usleep(1000);
+    execv(*(char **)arguments, arguments);
+    exit(1);
+}
+
 static long now(void) {
     struct timespec t;
     clock_gettime(CLOCK_MONOTONIC, &t);
@@ -97,6 +109,14 @@ int main(int count, char **arguments) {
     if (!strcmp(what, "locks")) {
         int file = open(arguments[3], O_RDWR);
         if (file < 0 || flock(file, LOCK_EX)) return 1;
+    }
+    if (!strcmp(what, "exits unwatched")) {
+        // The tracer sees neither flock nor the exit of a thread coming.
+        pthread_t other;
+        held_lock = open("lock", O_RDWR | O_CREAT, 0600);
+        if (flock(held_lock, LOCK_EX) || pthread_create(&other, 0, outlive_main_thread, arguments + 2)) return 1;
+        flock(open("lock", O_RDWR), LOCK_EX);
+        syscall(SYS_exit, 0);
     }
     if (!strcmp(what, "connects")) {
         // Somebody listens there, but not in this run.

@@ -385,6 +385,12 @@ fn a_call_that_blocks_in_real_time_stalls_only_its_node_and_is_reported() {
 }
 
 #[test]
+fn a_node_lives_on_if_its_main_thread_exits_right_after_a_call_that_blocked_in_real_time() {
+    let Some(run) = run_trouble("exits unwatched", &[]) else { return };
+    assert!(run.status == 0 && run.reports("flock"), "{}", run.stdout);
+}
+
+#[test]
 fn a_node_that_calls_ptrace_is_reported_with_advice_to_use_real_time() {
     let Some(run) = run_trouble("traces", &[]) else { return };
     let expected = "n0 tried to use ptrace, which is unavailable in virtual time; if this matters, run it without \

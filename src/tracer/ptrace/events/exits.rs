@@ -15,8 +15,7 @@ impl Tracer {
     /// Handles a thread that is about to exit, alone or with its whole process.
     pub(super) fn on_exit(&mut self, thread: ThreadId) -> io::Result<()> {
         let Thread { tid, process, .. } = self.threads[thread];
-        let status = system::event_message(tid)?;
-        let exits_alone = libc::WIFEXITED(status as i32) && Call::read(tid)?.number == libc::SYS_exit;
+        let exits_alone = exits_alone(tid)?;
 
         // The robust futexes have to be released before the thread resumes, while its memory still exists.
         if exits_alone {
@@ -46,6 +45,7 @@ impl Tracer {
     }
 
     /// Waits for all threads of an exiting process to terminate, removes them, and records the end of the process.
+    /// Every thread must be dying already, because it is resumed without the scheduler.
     pub(crate) fn reap_process(&mut self, process: ProcessId) -> io::Result<()> {
         let pid = self.processes[process].pid;
         for thread in std::mem::take(&mut self.processes[process].threads) {
@@ -55,7 +55,7 @@ impl Tracer {
             }
             self.remove_thread(thread);
         }
-        // A thread has no record if the process was killed while it created that thread.
+        // A thread has no record if the process died before the event of its creation was handled.
         for tid in thread_ids(pid) {
             if tid != pid {
                 self.reap_tid(tid)?;
@@ -140,6 +140,12 @@ impl Tracer {
     }
 }
 
+/// Returns whether a thread, which is stopped at its exit, ends without taking its process along.
+pub(crate) fn exits_alone(tid: pid_t) -> io::Result<bool> {
+    let status = system::event_message(tid)?;
+    Ok(libc::WIFEXITED(status as i32) && Call::read(tid)?.number == libc::SYS_exit)
+}
+
 /// Lists the threads of a process that have not been reaped. A process that is gone has none.
 fn thread_ids(pid: pid_t) -> Vec<pid_t> {
     let Ok(entries) = std::fs::read_dir(format!("/proc/{pid}/task")) else { return Vec::new() };
@@ -150,8 +156,8 @@ fn thread_ids(pid: pid_t) -> Vec<pid_t> {
 /// counts as killed by `SIGKILL`.
 fn await_termination(tid: pid_t) -> io::Result<c_int> {
     loop {
-        // This comes before the first wait too. After a kill, a wait for another kind of stop may have taken the
-        // thread's last one, which the kernel does not report again.
+        // Resume the thread before the first wait too. An earlier wait may have consumed its exit stop, which the
+        // kernel reports only once.
         system::resume(tid, Until::NextEvent, 0).or_else(ignore_no_such_thread)?;
         let Some(status) = await_status(tid)? else { return Ok(libc::SIGKILL) };
         if !libc::WIFSTOPPED(status) {

@@ -10,6 +10,7 @@ use libc::pid_t;
 use super::spins::Activity;
 use crate::kernel::descriptors::WakeReason;
 use crate::ptrace::dispatch::syscalls;
+use crate::ptrace::events::exits_alone;
 use crate::ptrace::host::proc_text::read_proc_text;
 use crate::ptrace::host::registers::NO_CALL;
 use crate::ptrace::host::system::{self, INTERRUPTED, WaitMode, Waited};
@@ -256,10 +257,12 @@ impl Tracer {
         Ok(None)
     }
 
-    /// Handles an event that `tid` has reported outside its thread's turn. Only an exiting thread runs on at once.
+    /// Handles an event that `tid` has reported outside its thread's turn. A thread that dies with its process, or
+    /// in the `execve` of another thread, runs on at once.
     fn on_background_event(&mut self, thread: ThreadId, tid: pid_t, status: i32) -> io::Result<()> {
         let is_exiting = libc::WIFSTOPPED(status) && system::ptrace_event(status) == libc::PTRACE_EVENT_EXIT;
-        if is_exiting {
+        // The question fails only for a thread that has been killed.
+        if is_exiting && !exits_alone(tid).unwrap_or(false) {
             system::resume(tid, system::Until::NextEvent, 0).or_else(ignore_no_such_thread)
         } else {
             self.handle_stop_and_reschedule(thread, status)
