@@ -17,6 +17,8 @@ pub(crate) fn open_report(store: &Store) -> Option<Browser> {
     };
     browser.open(&format!("file://{}", store.latest().join("report.html").display()));
     browser.evaluate("loaded");
+    // Otherwise the first message that is opened gets its body later, which moves its panel under the next click.
+    browser.evaluate("bodies().then(() => {})");
     settle(&mut browser);
     Some(browser)
 }
